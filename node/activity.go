@@ -2,11 +2,10 @@ package node
 
 import (
 	"github.com/muster-hpc/muster/node/internal/activity"
+	"github.com/muster-hpc/muster/node/internal/gpuwatch"
+	"github.com/muster-hpc/muster/node/workorder"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
-
-// The feature levels from which controllers accept SyncRequest.activities and AttemptReaped.gpu_usage.
-const activityLevel, gpuUsageLevel = 9, 10
 
 // activities samples the GPUs, and returns how busy the running attempts are. a.mu is held.
 func (a *Agent) activities() (all []*nodev1.Activity) {
@@ -17,11 +16,11 @@ func (a *Agent) activities() (all []*nodev1.Activity) {
 		reading, loads = a.cfg.Accelerators.Readings(), a.GPULoad()
 	}
 	for _, order := range a.control.desired {
-		at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]
+		at := a.attempts.all[workorder.KeyOf(order)]
 		if at != nil && at.countsGPUUsage(order) && at.gpuMeter.Sample(at.record, now, reading, loads, order.GetGpuMask()) {
-			a.records.saveAttempt(at)
+			a.records.SaveAttempt(at.record)
 		}
-		if at == nil || order.GetWant() != nodev1.WorkState_WORK_STATE_RUNNING || order.GetFeatureLevel() < activityLevel {
+		if at == nil || order.GetWant() != nodev1.WorkState_WORK_STATE_RUNNING {
 			continue
 		}
 		at.meter.NoteGPUs(now, reading, policy != nil && activity.AreIdle(order.GetGpuMask(), loads, policy.GetMaxUtilizationPercent()))
@@ -36,5 +35,8 @@ func (a *Agent) activities() (all []*nodev1.Activity) {
 // countsGPUUsage holds from the order to run until the cleanup begins, so it includes the grace time.
 func (at *attempt) countsGPUUsage(order *nodev1.DesiredAttempt) bool {
 	hasStarted := order.GetWant() == nodev1.WorkState_WORK_STATE_RUNNING || at.record.GetGpuUsage() != nil
-	return order.GetFeatureLevel() >= gpuUsageLevel && hasStarted && !at.reaping && !at.record.GetReaped()
+	return hasStarted && !at.reaping && !at.record.GetReaped()
 }
+
+// GPULoad returns the GPU probe's latest sample of each whole GPU; nothing if the node's GPUs are only declared.
+func (a *Agent) GPULoad() []*nodev1.GpuLoad { return gpuwatch.Load(a.cfg.Accelerators) }

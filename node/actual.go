@@ -4,52 +4,55 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/muster-hpc/muster/node/internal/agentdir"
+	"github.com/muster-hpc/muster/node/internal/outcome"
+	"github.com/muster-hpc/muster/node/internal/steptrace"
+	"github.com/muster-hpc/muster/node/reconcile"
+	"github.com/muster-hpc/muster/node/workorder"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
-
-// awaitedLevel is the feature level from which controllers accept ActualAttempt.runs_prolog and awaited.
-const awaitedLevel = 9
-
-// patientChecksLevel is the feature level from which the first node can hold the prepare timeout.
-const patientChecksLevel = 10
 
 // actual describes everything on the node that is not settled. a.mu is held.
 func (a *Agent) actual() []*nodev1.ActualAttempt {
 	var all []*nodev1.ActualAttempt
-	orders := make(map[attemptKey]*nodev1.DesiredAttempt, len(a.control.desired))
+	orders := make(map[workorder.Key]*nodev1.DesiredAttempt, len(a.control.desired))
 	for _, order := range a.control.desired {
-		orders[keyOf(order.GetJob().GetId(), order.GetFence())] = order
+		orders[workorder.KeyOf(order)] = order
 	}
-	for key, at := range a.openAttempts() {
+	for key, at := range a.attempts.open() {
 		actual := &nodev1.ActualAttempt{
-			JobId: key.job, Fence: at.record.GetFence(), State: at.state(orders[key]), Address: a.cfg.Spec.GetTaskAddress(),
+			JobId: key.Job, Fence: at.record.GetFence(), State: at.state(orders[key]), Address: a.cfg.Spec.GetTaskAddress(),
 		}
-		actual.Storage = at.storageToReport(orders[key])
+		if orders[key].GetNodeIndex() == 0 && orders[key].GetWant() == nodev1.WorkState_WORK_STATE_PREPARED {
+			if found := a.dirs.Found(key); len(found.GetMounts())+len(found.GetDirectories()) > 0 {
+				actual.Storage = found
+			}
+		}
 		looked, isDecided := true, true
 		if order := orders[key]; order.GetWant() == nodev1.WorkState_WORK_STATE_PREPARED {
-			actual.Resume, looked = a.checkpoints.CheckResume(at.describe(order, a.control.settings))
+			actual.Resume, looked = a.checkpoints.CheckResume(a.describe(at, order))
 			actual.LocalResume, isDecided = a.checkpoints.ChooseLocal(order)
 		}
-		actual.FetchesLocalCheckpoint = !isDecided && a.checkpoints.Local().IsFetching(key.job, at.record.GetFence())
+		actual.FetchesLocalCheckpoint = !isDecided && a.checkpoints.Local().IsFetching(key.Job, at.record.GetFence())
 		if looked = looked && isDecided; !looked && actual.State == nodev1.WorkState_WORK_STATE_PREPARED {
 			actual.State = nodev1.WorkState_WORK_STATE_PREPARING
 		}
-		if orders[key].GetFeatureLevel() >= awaitedLevel {
+		if orders[key] != nil {
 			actual.RunsProlog, actual.Awaited = at.slowPrologs+at.storageWaits > 0, at.describeAwaited(actual.State, looked)
 		}
 		if actual.FetchesLocalCheckpoint {
 			actual.Awaited = "another node's fetch of a local checkpoint"
 		}
-		if orders[key].GetFeatureLevel() >= patientChecksLevel && a.checkpoints.IsChecking(at.describe(orders[key], a.control.settings).Name) {
+		if orders[key] != nil && a.checkpoints.IsChecking(agentdir.AttemptFile(at.record)) {
 			actual.FetchesLocalCheckpoint = true // To the controllers it only means that this node bounds the wait.
 		}
 		for _, s := range at.steps {
-			if s.phase.over() && s.reported && s.settled != 0 {
+			if s.phase.IsOver() && s.reported && s.settled != 0 {
 				continue // a long script has thousands of them
 			}
 			own := &nodev1.ActualStep{StepId: s.id, State: s.state(), Port: s.record.GetPort(), PmiPort: s.pmiPort, AlivePort: s.alivePort}
-			own.ImageProgress = clip(s.imageProgress.String())
-			if !s.phase.over() || s.final.GetFailure() != "" { // other failures are seen from the report of its end
+			own.ImageProgress = outcome.Clip(s.imageProgress.String())
+			if !s.phase.IsOver() || s.final.GetFailure() != "" { // other failures are seen from the report of its end
 				own.Failure = s.failure
 			}
 			actual.Steps = append(actual.Steps, own)
@@ -58,7 +61,7 @@ func (a *Agent) actual() []*nodev1.ActualAttempt {
 		all = append(all, actual)
 	}
 	slices.SortFunc(all, func(x, y *nodev1.ActualAttempt) int {
-		return cmp.Or(cmp.Compare(x.JobId, y.JobId), CompareFences(x.Fence, y.Fence))
+		return cmp.Or(cmp.Compare(x.JobId, y.JobId), workorder.CompareFences(x.Fence, y.Fence))
 	})
 	return all
 }
@@ -70,10 +73,10 @@ func (at *attempt) describeAwaited(state nodev1.WorkState, hasCheckedResume bool
 	}
 	for _, s := range at.steps {
 		switch {
-		case s.phase != PhasePreparing:
-		case s.stages.indexOf(stageFetched) >= 0:
+		case s.phase != reconcile.PhasePreparing:
+		case s.stages.Has(steptrace.Fetched):
 			return "the step's supervisor"
-		case s.stages.indexOf(stageRecorded) >= 0:
+		case s.stages.Has(steptrace.Recorded):
 			return "the job's directories, script and environment"
 		default:
 			return "the user lookup or the agent's directory"
@@ -101,7 +104,7 @@ func (at *attempt) state(order *nodev1.DesiredAttempt) nodev1.WorkState {
 		return nodev1.WorkState_WORK_STATE_RUNNING
 	}
 	for _, s := range at.steps {
-		if s.phase != PhasePrepared {
+		if s.phase != reconcile.PhasePrepared {
 			return nodev1.WorkState_WORK_STATE_PREPARING
 		}
 	}
@@ -118,13 +121,13 @@ func (at *attempt) state(order *nodev1.DesiredAttempt) nodev1.WorkState {
 
 func (s *step) state() nodev1.WorkState {
 	switch {
-	case s.phase.over():
+	case s.phase.IsOver():
 		return nodev1.WorkState_WORK_STATE_ENDED
-	case s.end != nil:
+	case s.isEnding:
 		return nodev1.WorkState_WORK_STATE_ENDING
-	case s.phase == PhasePrepared, s.phase == PhaseStarting:
+	case s.phase == reconcile.PhasePrepared, s.phase == reconcile.PhaseStarting:
 		return nodev1.WorkState_WORK_STATE_PREPARED
-	case s.phase == PhaseRunning:
+	case s.phase == reconcile.PhaseRunning:
 		return nodev1.WorkState_WORK_STATE_RUNNING
 	}
 	return nodev1.WorkState_WORK_STATE_PREPARING

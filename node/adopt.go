@@ -1,57 +1,37 @@
 package node
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-
-	"github.com/muster-hpc/muster/node/internal/protofile"
-	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/node/internal/access"
+	"github.com/muster-hpc/muster/node/internal/agentdir"
+	"github.com/muster-hpc/muster/node/workorder"
 )
-
-var errIncompleteRecord = errors.New("the record is incomplete")
 
 // load reads what earlier lives of the agent left.
 func (a *Agent) load() error {
 	var err error
-	if a.highest, err = a.records.readHighestJob(); err != nil {
+	if a.highest, err = a.records.ReadHighestJob(); err != nil {
 		return err
 	}
-	entries, err := os.ReadDir(attemptsDir(a.cfg.Dir))
+	records, err := a.records.ReadAttempts()
 	if err != nil {
-		return fmt.Errorf("read the agent's records: %w", err)
+		return err
 	}
-	for _, e := range entries {
-		path := filepath.Join(attemptsDir(a.cfg.Dir), e.Name())
-		record := new(nodev1.AttemptRecord)
-		if err := protofile.Read(path, record); err != nil || record.GetJobId() == 0 || attemptFile(record) != e.Name() {
-			a.log.Warn("an attempt's record cannot be read and is removed", "path", path, "err", err)
-			if err := os.Remove(path); err != nil {
-				return fmt.Errorf("remove a damaged record: %w", err)
-			}
-			continue
-		}
-		a.addAttempt(keyOf(record.GetJobId(), record.GetFence()), &attempt{record: record, steps: make(map[uint32]*step)})
+	for _, record := range records {
+		a.addAttempt(record)
 	}
-	dirs, err := os.ReadDir(stepsDir(a.cfg.Dir))
+	steps, err := a.records.ReadSteps(a.rebooted)
 	if err != nil {
-		return fmt.Errorf("read the steps' directories: %w", err)
+		return err
 	}
-	for _, e := range dirs {
-		if err := a.loadStep(filepath.Join(stepsDir(a.cfg.Dir), e.Name())); err != nil {
-			return err
-		}
+	for _, stored := range steps {
+		a.loadStep(stored)
 	}
 	waiting := a.journal.Waiting(a.journal.Count())
 	for _, report := range waiting {
-		at := a.attempts[keyOf(report.GetJobId(), report.GetFence())]
+		at := a.attempts.all[workorder.NewKey(report.GetJobId(), report.GetFence())]
 		switch {
 		case at == nil:
 		case report.GetStepEnded() != nil:
@@ -71,68 +51,39 @@ func (at *attempt) reportedAs(id uint32, report uint64) {
 	}
 }
 
-// loadStep reads one step's directory. One without a record was being made when the agent was killed, or lost the record
-// when the host lost power. If it was started since the host booted, it may still run, and is left for people to look at.
-func (a *Agent) loadStep(dir string) error {
-	record := new(nodev1.StepRecord)
-	err := protofile.Read(filepath.Join(dir, recordFile), record)
-	if err != nil || len(record.GetOrder().GetSteps()) != 1 {
-		if _, started := run.ReadStarted(dir); !errors.Is(started, fs.ErrNotExist) && !a.rebooted {
-			a.log.Error("a step was started here but its record cannot be read; remove its directory once its output is not needed",
-				"dir", dir, "err", cmp.Or(err, errIncompleteRecord))
-			return nil
-		}
-		if err := os.RemoveAll(dir); err != nil {
-			return fmt.Errorf("remove the directory of a step without a record: %w", err)
-		}
-		return nil
-	}
-	order := record.GetOrder()
-	key := keyOf(order.GetJob().GetId(), order.GetFence())
-	at := a.attempts[key]
+func (a *Agent) loadStep(stored agentdir.Step) {
+	order := stored.Record.GetOrder()
+	at := a.attempts.all[workorder.KeyOf(order)]
 	if at == nil { // the attempt's record was lost
-		at = &attempt{steps: make(map[uint32]*step), record: &nodev1.AttemptRecord{
-			JobId: key.job, Fence: order.GetFence(), BootId: record.GetBootId(), Owner: order.GetJob().GetOwner(),
-		}}
-		a.addAttempt(key, at)
+		at = a.addAttempt(newAttemptRecord(order, stored.Record.GetBootId()))
 	}
 	if !at.record.GetReaped() {
-		restoreAccount(record, filepath.Join(dir, recordFile))
+		access.RestoreAccount(stored.Record, filepath.Join(stored.Dir, agentdir.RecordFile))
 	}
-	a.traces.add(order)
-	s := newStep(key, record, dir)
-	s.adopted = true
+	a.traces.Add(order)
+	s := a.newStep(stored.Record, stored.Dir, true)
 	at.steps[s.id] = s
-	switch state, err := run.ReadResult(dir); {
-	case err == nil:
-		s.final, s.phase, s.startNS = state, PhaseEnded, state.GetStartBootNs()
-		if state.GetPhase() == supervisorv1.Phase_PHASE_FAILED {
-			s.phase = PhaseFailed
-		}
-		_, marked := os.Lstat(filepath.Join(dir, reportedFile))
-		s.reported = marked == nil
-	case errors.Is(err, fs.ErrNotExist):
-	default:
-		return fmt.Errorf("read the result of a step: %w", err)
+	if stored.Final != nil {
+		s.setFinal(stored.Final)
+		s.startNS, s.reported = stored.Final.GetStartBootNs(), stored.IsReported
 	}
-	return nil
 }
 
 // adopt follows every step that earlier lives of the agent left, and reports those that ended meanwhile.
 func (a *Agent) adopt(ctx context.Context) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, at := range a.attempts {
+	for _, at := range a.attempts.all {
 		for _, s := range at.steps {
 			switch {
-			case !s.phase.over():
+			case !s.phase.IsOver():
 				a.wg.Go(func() { a.follow(ctx, s, nil) })
 			case !s.reported:
 				a.wg.Go(func() { a.reportEnd(ctx, s) })
 			}
 		}
 	}
-	if n := len(a.attempts); n > 0 {
+	if n := len(a.attempts.all); n > 0 {
 		a.log.Info("adopted the existing steps", "attempts", n, "unacknowledged", a.journal.Count())
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/muster-hpc/muster/node/internal/agentdir"
 	"github.com/muster-hpc/muster/node/run"
 )
 
@@ -12,16 +13,16 @@ import (
 func TestAStartedStepWithoutARecordIsRemovedOnlyAfterAReboot(t *testing.T) {
 	for boot, wantKept := range map[string]bool{"boot-1": true, "boot-2": false} {
 		f, j, dir := newFake(t), new(journalist), filepath.Join(t.TempDir(), "agent")
-		step := filepath.Join(stepsDir(dir), "7.1.0")
+		step := filepath.Join(agentdir.StepsDir(dir), "7.1.0")
 		if err := os.MkdirAll(step, 0o711); err != nil {
 			t.Fatal(err)
 		}
-		for _, name := range []string{recordFile, run.StartedFile} {
+		for _, name := range []string{agentdir.RecordFile, run.StartedFile} {
 			if err := os.WriteFile(filepath.Join(step, name), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if _, _, err := loadInstance(filepath.Join(dir, "instance"), "boot-1"); err != nil {
+		if _, _, err := agentdir.LoadInstance(filepath.Join(dir, "instance"), "boot-1"); err != nil {
 			t.Fatal(err)
 		}
 		f.begin(dir, func(cfg *Config) { j.log(cfg); cfg.BootID = boot })

@@ -12,12 +12,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/agentdir"
+	"github.com/muster-hpc/muster/node/internal/contact"
+	"github.com/muster-hpc/muster/node/internal/freeport"
+	"github.com/muster-hpc/muster/node/reconcile"
+	"github.com/muster-hpc/muster/node/run"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
-	"github.com/muster-hpc/muster/node/environ"
-	"github.com/muster-hpc/muster/node/internal/freeport"
-	"github.com/muster-hpc/muster/node/run"
 )
 
 // finish drives a prepared batch job from its start to its reaping.
@@ -161,8 +163,8 @@ func TestNothingStartsWithoutALease(t *testing.T) {
 		return f.lastSync.GetHolds().GetIndex() == f.revision && f.state(6, environ.BatchStep) == prepared
 	})
 	l.a.mu.Lock()
-	for _, action := range Reconcile(l.a.control.desired, l.a.local()) {
-		if action.Kind == ActionStart {
+	for _, action := range reconcile.Reconcile(l.a.control.desired, l.a.local()) {
+		if action.Kind == reconcile.ActionStart {
 			t.Errorf("without a lease the agent would start step %d", action.Step)
 		}
 	}
@@ -246,7 +248,7 @@ func TestAnAgentThatMustRejoinKeepsEverything(t *testing.T) {
 func TestTwoAgentsNeverShareADirectory(t *testing.T) {
 	f, dir := newFake(t), filepath.Join(t.TempDir(), "agent")
 	l := f.begin(dir, nil)
-	if _, err := Open(l.a.cfg); !errors.Is(err, ErrDirInUse) {
+	if _, err := Open(l.a.cfg); !errors.Is(err, agentdir.ErrInUse) {
 		t.Fatalf("the second agent got %v", err)
 	}
 	f.eventually("the first one goes on", func() bool { return len(f.syncs) > 0 })
@@ -256,7 +258,7 @@ func TestAnAgentReopensItsDirectoryWhileItStartsAChild(t *testing.T) {
 	f, dir := newFake(t), filepath.Join(t.TempDir(), "agent")
 	first := f.begin(dir, nil)
 	config := first.a.cfg
-	inherited, err := syscall.Dup(int(first.a.lock.Fd())) // A child has such a copy between fork and exec.
+	inherited, err := syscall.Dup(findOpenFile(t, first.a.lock.Path())) // A child has such a copy between fork and exec.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -283,7 +285,7 @@ func TestATakenNameIsTriedForFourLeasesThenSaidClearly(t *testing.T) {
 	})
 	err := <-l.done
 	l.done <- nil
-	if !errors.Is(err, ErrNotAdmitted) || !strings.Contains(err.Error(), "node n1 is alive elsewhere") {
+	if !errors.Is(err, contact.ErrNotAdmitted) || !strings.Contains(err.Error(), "node n1 is alive elsewhere") {
 		t.Fatalf("the agent ended with %v", err)
 	}
 	f.mu.Lock()
@@ -295,15 +297,15 @@ func TestATakenNameIsTriedForFourLeasesThenSaidClearly(t *testing.T) {
 
 func TestAnInstanceLastsABoot(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "instance")
-	a, reborn, err := loadInstance(path, "boot-1")
+	a, reborn, err := agentdir.LoadInstance(path, "boot-1")
 	if err != nil || reborn {
 		t.Fatal(reborn, err)
 	}
-	b, reborn, err := loadInstance(path, "boot-1")
+	b, reborn, err := agentdir.LoadInstance(path, "boot-1")
 	if reborn || err != nil || b.GetNonce() != a.GetNonce() {
 		t.Errorf("the same boot gave %v after %v (%v)", b, a, err)
 	}
-	c, reborn, err := loadInstance(path, "boot-2")
+	c, reborn, err := agentdir.LoadInstance(path, "boot-2")
 	if err != nil || !reborn || c.GetNonce() == a.GetNonce() || c.GetBootId() != "boot-2" {
 		t.Errorf("another boot gave %v after %v (%v)", c, a, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/reconcile"
 )
 
 // A Sync waits for work on the node while that work keeps producing results; see package contact.
@@ -18,7 +19,7 @@ const (
 func (a *Agent) newsExpectedFor() time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, at := range a.openAttempts() {
+	for _, at := range a.attempts.open() {
 		if at.hasUnacknowledgedStepEnd() {
 			return 0 // The job's next srun needs the step's resources, and is about to ask for them.
 		}
@@ -27,7 +28,7 @@ func (a *Agent) newsExpectedFor() time.Duration {
 		return quietGap // the work loop is about to look at them
 	}
 	now := a.boot()
-	for _, at := range a.openAttempts() {
+	for _, at := range a.attempts.open() {
 		if at.hasWorkOrderedAfter(now - actionWindow) {
 			return max(0, a.touchedAt+quietGap-now)
 		}
@@ -52,7 +53,7 @@ func (at *attempt) hasWorkOrderedAfter(since time.Duration) bool {
 		return at.reapingSince > since
 	}
 	for _, s := range at.steps {
-		waitsForControllers := s.reported || s.phase == PhasePrepared || s.failure != nil
+		waitsForControllers := s.reported || s.phase == reconcile.PhasePrepared || s.failure != nil
 		if !waitsForControllers && s.orderedAt > since {
 			return true
 		}

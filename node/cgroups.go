@@ -51,7 +51,7 @@ func (a *Agent) reapCgroups(ctx context.Context, at *attempt) bool {
 			lastLogged = err.Error()
 			log.Error("the cleanup of an attempt is incomplete; retrying", "err", err)
 		}
-		if !wake.Sleep(ctx, attachRetry) {
+		if !wake.Sleep(ctx, retryPause) {
 			return false
 		}
 	}
@@ -67,7 +67,7 @@ func (a *Agent) quarantine(at *attempt, survivors []cgroup.Process) bool {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	order := a.knownOrder(at)
+	order := at.knownOrder(a.control.desired)
 	if order == nil {
 		return false // its devices are unknown
 	}
@@ -77,18 +77,18 @@ func (a *Agent) quarantine(at *attempt, survivors []cgroup.Process) bool {
 		if len(at.steps) > 0 {
 			step = slices.Min(slices.Collect(maps.Keys(at.steps)))
 		}
-		name := label(keyOf(at.record.GetJobId(), at.record.GetFence()), step)
-		a.health.selfCheck.AddStuck(describeStuck(name, order, run.StuckProcesses(survivors)))
+		name := at.key().Label(step)
+		a.health.SelfCheck.AddStuck(describeStuck(name, order, run.StuckProcesses(survivors)))
 	}
-	return a.lease.RenewedAt() > at.noted+a.timeouts.stuckAfter/10
+	return a.lease.State().RenewedAt > at.noted+a.timeouts.stuckAfter/10
 }
 
 // hasOtherPlacement reports whether another placement of the same attempt is on the node and not reaped.
 func (a *Agent) hasOtherPlacement(at *attempt) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for key, other := range a.index.byJob[at.record.GetJobId()] {
-		sameAttempt := key.attempt == at.record.GetFence().GetAttempt()
+	for key, other := range a.attempts.byJob[at.record.GetJobId()] {
+		sameAttempt := key.Attempt == at.record.GetFence().GetAttempt()
 		if sameAttempt && other != at && !other.record.GetReaped() {
 			return true
 		}
@@ -124,9 +124,9 @@ func (a *Agent) unreapedAttempts() []confine.Attempt {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var live []confine.Attempt
-	for key, at := range a.attempts {
+	for key, at := range a.attempts.all {
 		if !at.record.GetReaped() {
-			live = append(live, confine.Attempt{Job: key.job, Number: key.attempt})
+			live = append(live, confine.Attempt{Job: key.Job, Number: key.Attempt})
 		}
 	}
 	return live

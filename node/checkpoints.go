@@ -6,10 +6,13 @@ import (
 	"net/http"
 	"path/filepath"
 
+	"github.com/muster-hpc/muster/node/internal/agentdir"
 	"github.com/muster-hpc/muster/node/internal/checkpoints"
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/localsets"
+	"github.com/muster-hpc/muster/node/internal/outcome"
 	"github.com/muster-hpc/muster/node/ledger"
+	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -25,9 +28,9 @@ func openCheckpoints(a *Agent) (*checkpoints.Manager, error) {
 	}
 	return checkpoints.New(checkpoints.Config{
 		Ledger: keeper, LocalSets: localSets, Node: a.cfg.Spec, Block: &a.block,
-		UserOf: a.userOf, CheckStorage: a.checkCheckpointStorage, Directories: a.paths.checkpointDirs,
+		UserOf: a.accounts.User, CheckStorage: a.dirs.CheckCheckpointDir, Directories: a.paths.CheckpointDirs,
 		Processes: a.listProcesses,
-		UserError: func(err error) error { return userError(err) },
+		UserError: func(err error) error { return outcome.UserError(err) },
 		Unprepared: func(ctx context.Context, order *nodev1.DesiredAttempt, why error) {
 			a.wg.Go(func() { a.unprepared(ctx, order, why) })
 		},
@@ -40,13 +43,13 @@ func openLedger(a *Agent) *ledger.Keeper {
 		return nil
 	}
 	keeper := ledger.New(ledger.Config{
-		Dir: filepath.Join(a.reportsDir(), "ledger"), Files: a.cfg.Checkpoints, Report: a.append, Fault: a.fault, Log: a.log,
+		Dir: filepath.Join(a.cfg.reportsDir(), "ledger"), Files: a.cfg.Checkpoints, Report: a.append, Fault: a.fault, Log: a.log,
 		Unsent:  func() []*logv1.TaskReport { return a.journal.Waiting(a.journal.Count()) },
 		Changed: func() { a.work.Notify(); a.news.Notify() },
 	})
 	keeper.Clean(func(name string) bool {
-		for _, at := range a.attempts {
-			if attemptFile(at.record) == name {
+		for _, at := range a.attempts.all {
+			if agentdir.AttemptFile(at.record) == name {
 				return !at.record.GetReaped()
 			}
 		}
@@ -56,7 +59,7 @@ func openLedger(a *Agent) *ledger.Keeper {
 }
 
 func openLocalSets(a *Agent) (*localsets.Manager, error) {
-	if !a.isKeeper() {
+	if !a.cfg.isKeeper() {
 		if err := localsets.Relocate(a.cfg.Dir, a.cfg.LocalDir, a.cfg.Spec.GetName()); err != nil {
 			return nil, fmt.Errorf("link to the jobs' local directories: %w", err)
 		}
@@ -65,11 +68,8 @@ func openLocalSets(a *Agent) (*localsets.Manager, error) {
 		Address: a.cfg.Spec.GetAgentAddress(), FastAddresses: localsets.FastAddresses(a.cfg.Spec), TLS: a.cfg.PeerTLS,
 		Changed: a.news.Notify, Log: a.log,
 		IsLeaseLate: func() bool { // A Sync is held for a third of the lease, so on time at least a third is left.
-			a.mu.Lock()
-			defer a.mu.Unlock()
-			length := a.peerBook.LeaseLength()
-			left, isKnown := a.lease.RemainingOnNode(length)
-			return isKnown && left < length*3/10
+			left, isKnown := a.lease.RemainingOnNode()
+			return isKnown && left < a.peerBook.LeaseLength()*3/10
 		},
 		Replicated: func(ctx context.Context, order *nodev1.DesiredAttempt, set *apiv1.ResumePoint) {
 			a.append(ctx, &logv1.TaskReport{
@@ -82,20 +82,10 @@ func openLocalSets(a *Agent) (*localsets.Manager, error) {
 	return localsets.New(config, localsets.OpenDirectories(a.cfg.Dir, a.rebooted, a.log)), nil
 }
 
-// hasUnreapedAttempt protects a job's directory also from a restored cluster that does not know the job yet. a.mu is held.
-func (a *Agent) hasUnreapedAttempt(job uint32) bool {
-	for _, at := range a.index.byJob[job] {
-		if !at.record.GetReaped() && !a.ofEarlierBoot(at) {
-			return true
-		}
-	}
-	return false
-}
-
 // releaseLocalDirs deletes the directories of jobs that have released the node. a.mu is held.
 func (a *Agent) releaseLocalDirs(jobs []uint32) {
 	for _, job := range jobs {
-		if !a.hasUnreapedAttempt(job) {
+		if !a.attempts.hasUnreapedAttempt(job) {
 			a.checkpoints.Local().Release(job)
 		}
 	}
@@ -121,16 +111,16 @@ func (a *Agent) VerifyCheckpoint(ctx context.Context, r *nodev1.VerifyCheckpoint
 	if !canScan {
 		return nil, ErrNoAttempt
 	}
-	return &nodev1.VerifyCheckpointResponse{FaultMessage: clip(fault)}, nil
+	return &nodev1.VerifyCheckpointResponse{FaultMessage: outcome.Clip(fault)}, nil
 }
 
 func (a *Agent) findRunning(job uint32) (hook.Attempt, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, order := range a.control.desired {
-		at := a.attempts[keyOf(job, order.GetFence())]
+		at := a.attempts.all[workorder.NewKey(job, order.GetFence())]
 		if at != nil && order.GetJob().GetId() == job && order.GetWant() == nodev1.WorkState_WORK_STATE_RUNNING {
-			return at.describe(order, a.control.settings), true
+			return a.describe(at, order), true
 		}
 	}
 	return hook.Attempt{}, false

@@ -10,7 +10,7 @@ func (a *Agent) releaseCompileCaches(jobs []uint32) {
 		for _, job := range jobs {
 			isMounted := a.compiled.IsMounted(job)
 			a.mu.Lock()
-			if !isMounted && !a.hasUnreapedAttempt(job) {
+			if !isMounted && !a.attempts.hasUnreapedAttempt(job) {
 				a.compiled.Release(job)
 			}
 			a.mu.Unlock()

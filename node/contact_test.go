@@ -9,16 +9,14 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/agentdir"
+	"github.com/muster-hpc/muster/node/internal/contact"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-
-	"github.com/muster-hpc/muster/node/environ"
-	"github.com/muster-hpc/muster/node/internal/contact"
 )
 
 // journalist keeps what an agent logs at level INFO and above.
@@ -102,7 +100,7 @@ func TestANodeThatWasBootedAnewSaysOnceThatItWaits(t *testing.T) {
 			t.Fatal(err)
 		}
 		if c.reborn != "" {
-			if _, _, err := loadInstance(filepath.Join(dir, "instance"), c.reborn); err != nil {
+			if _, _, err := agentdir.LoadInstance(filepath.Join(dir, "instance"), c.reborn); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -114,26 +112,6 @@ func TestANodeThatWasBootedAnewSaysOnceThatItWaits(t *testing.T) {
 		if says, not := j.lines(c.says), j.lines(c.not); len(says) != 1 || len(not) > 0 || len(j.lines("did not admit")) > 0 {
 			t.Errorf("after %q it said %q and %q", c.reborn, says, not)
 		}
-	}
-}
-
-func TestAStepWhoseEndIsHeldUpIsToldOnceAMinute(t *testing.T) {
-	j, clock := new(journalist), time.Hour
-	a := &Agent{log: slog.New(slog.NewTextHandler(j, nil)), boot: func() time.Duration { return clock }}
-	s := &step{id: 1, key: attemptKey{job: 5, attempt: 1}}
-	running := &supervisorv1.StepState{Phase: supervisorv1.Phase_PHASE_RUNNING, Sentence: "The working directory cannot be entered."}
-	a.tell(s, running)
-	a.tell(s, &supervisorv1.StepState{Phase: supervisorv1.Phase_PHASE_ENDING, Sentence: running.Sentence})
-	if said := j.lines("not over"); len(said) > 0 {
-		t.Errorf("what is for the user was told: %q", said)
-	}
-	full := &supervisorv1.StepState{Phase: supervisorv1.Phase_PHASE_ENDING, Sentence: "The result cannot be written (no space)."}
-	for range 121 {
-		a.tell(s, full)
-		clock += time.Second
-	}
-	if said := j.lines("The result cannot be written"); len(said) != 3 {
-		t.Errorf("in two minutes it was told %d times: %q", len(said), said)
 	}
 }
 
@@ -194,13 +172,14 @@ func TestAStepThatWasBeingPreparedWhenItsDeadlinePassedIsGivenUp(t *testing.T) {
 	waitFor(t, func() bool {
 		l.a.mu.Lock()
 		defer l.a.mu.Unlock()
-		return l.a.lease.DeadlineHasPassed()
+		deadline := l.a.lease.State().Deadline
+		return deadline != 0 && l.a.boot() >= deadline
 	})
 	f.update(func() { f.noGrants = false })
 	waitFor(t, func() bool {
 		l.a.mu.Lock()
 		defer l.a.mu.Unlock()
-		return l.a.lease.IsValid()
+		return l.a.lease.State().IsValid
 	})
 	close(release)
 	f.eventually("prepare failed", func() bool { return f.failed(31) != nil })

@@ -4,17 +4,16 @@ import (
 	"context"
 	"time"
 
-	"github.com/muster-hpc/muster/node/container/containers"
+	"github.com/muster-hpc/muster/node/container/provision"
 	"github.com/muster-hpc/muster/node/image/imagespec"
+	"github.com/muster-hpc/muster/node/internal/outcome"
+	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// This file connects package containers.
-
-// containersLevel is the feature level from which controllers know images.
-const containersLevel = 8
+// This file connects package provision.
 
 // ContainerSetup says how a node runs containers.
 type ContainerSetup struct {
@@ -34,19 +33,19 @@ type ContainerSetup struct {
 	EndWithJob bool
 }
 
-func openContainers(a *Agent) (*containers.Manager, error) {
-	return containers.Open(containers.Config{
-		Setup: (*containers.Setup)(a.cfg.Containers), Node: a.cfg.Spec, Dir: a.cfg.Dir, Commands: a.cfg.Commands,
+func openContainers(a *Agent) (*provision.Manager, error) {
+	return provision.Open(provision.Config{
+		Setup: (*provision.Setup)(a.cfg.Containers), Node: a.cfg.Spec, Dir: a.cfg.Dir, Commands: a.cfg.Commands,
 		ProgressDelay: progressDelay, Log: a.log,
 		WatchJob:       a.watchJob,
 		VisitLive:      a.visitLiveAttempts,
 		Sync:           a.news.Notify,
 		AttachHelper:   a.isolation.AttachHelper,
-		CheckpointDirs: a.paths.checkpointDirs,
+		CheckpointDirs: a.paths.CheckpointDirs,
 		LocalDir:       a.checkpoints.LocalDir,
-		Hinder:         a.health.storage.Hinder,
+		Hinder:         a.health.Storage.Hinder,
 		NewFailure: func(message string, isUsersFault bool) error {
-			return &prepareError{sentence: message, usersFault: isUsersFault}
+			return &outcome.PrepareError{Message: message, IsUsersFault: isUsersFault}
 		},
 		ProposePin: func(ctx context.Context, order *nodev1.DesiredAttempt, pin *apiv1.PinnedImage) {
 			a.append(ctx, &logv1.TaskReport{
@@ -60,27 +59,21 @@ func openContainers(a *Agent) (*containers.Manager, error) {
 
 // watchJob returns the job of an attempt as the orders have it now, or nil, and a channel that is closed when the orders change.
 func (a *Agent) watchJob(earlier *nodev1.DesiredAttempt) (*apiv1.Job, <-chan struct{}) {
-	key := keyOf(earlier.GetJob().GetId(), earlier.GetFence())
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.control.desiredChanged == nil {
 		a.control.desiredChanged = make(chan struct{})
 	}
-	for _, order := range a.control.desired {
-		if keyOf(order.GetJob().GetId(), order.GetFence()) == key {
-			return order.GetJob(), a.control.desiredChanged
-		}
-	}
-	return nil, a.control.desiredChanged
+	return workorder.Find(a.control.desired, workorder.KeyOf(earlier)).GetJob(), a.control.desiredChanged
 }
 
 // visitLiveAttempts visits the attempts that may still have processes.
 func (a *Agent) visitLiveAttempts(visit func(job uint32, fence *apiv1.Fence)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for key, at := range a.openAttempts() {
-		if !at.record.GetReaped() && !a.ofEarlierBoot(at) {
-			visit(key.job, at.record.GetFence())
+	for key, at := range a.attempts.open() {
+		if at.mayRun() {
+			visit(key.Job, at.record.GetFence())
 		}
 	}
 }

@@ -19,17 +19,23 @@ func breakOpenFile(t *testing.T, path string) {
 		t.Skip(err)
 	}
 	defer memory.Close()
+	if err := unix.Dup3(int(memory.Fd()), findOpenFile(t, path), unix.O_CLOEXEC); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// findOpenFile returns this process's descriptor of a file.
+func findOpenFile(t *testing.T, path string) int {
+	t.Helper()
 	links, _ := filepath.Glob("/proc/self/fd/*")
 	for _, link := range links {
 		if target, _ := os.Readlink(link); target == path {
 			fd, _ := strconv.Atoi(filepath.Base(link))
-			if err := unix.Dup3(int(memory.Fd()), fd, unix.O_CLOEXEC); err != nil {
-				t.Fatal(err)
-			}
-			return
+			return fd
 		}
 	}
 	t.Fatalf("%s is not open", path)
+	return -1
 }
 
 func TestAJobEndsOnANodeWhoseJournalCannotBeWritten(t *testing.T) {

@@ -67,7 +67,7 @@ func refusalOf(err error) *apiv1.ErrorDetail {
 // fake is a control plane of several controllers that share one state: what is desired, and what was reported.
 type fake struct {
 	t *testing.T
-	// witnesses, unless nil, come with every response, at a feature level that has them.
+	// witnesses, unless nil, come with every response.
 	witnesses *nodev1.WitnessList
 
 	mu       sync.Mutex
@@ -217,7 +217,7 @@ func (f *fake) Sync(ctx context.Context, address string, req *nodev1.SyncRequest
 			res.Acknowledged = last
 		}
 		if f.witnesses != nil {
-			res.Witnesses, res.FeatureLevel = f.witnesses, fenceDelayLevel
+			res.Witnesses = f.witnesses
 		}
 		if !f.noGrants {
 			res.Grant = &nodev1.Grant{Sequence: req.GetSequence(), LeaseMs: f.leaseMS, FenceWindowMs: 2000}

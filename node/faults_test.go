@@ -11,12 +11,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/agentdir"
+	"github.com/muster-hpc/muster/node/internal/runner"
 	"github.com/muster-hpc/muster/node/internal/supervisors"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/supervise"
+	"github.com/muster-hpc/muster/node/workorder"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 // faultySupervisor begins the name under which the test program is a supervisor that a signal hits at a point: "POINT-SIGNAL-TIMES".
@@ -75,9 +77,9 @@ func TestASupervisorKilledOrStoppedAnywhereLeavesTheTruthOrAFailure(t *testing.T
 				t.Parallel()
 				f, work, dir := newFake(t), t.TempDir(), filepath.Join(t.TempDir(), "agent")
 				l := f.begin(dir, func(c *Config) { c.Supervisor = faulty(t, point, signal, "once") })
-				l.a.timeouts.ping = pingTimeouts{300 * time.Millisecond, 500 * time.Millisecond, 20 * time.Second}
+				l.a.timeouts.ping = runner.PingTimeouts{Interval: 300 * time.Millisecond, Response: 500 * time.Millisecond, AfterContinue: 20 * time.Second}
 				t.Cleanup(func() { // Nobody continues a supervisor that is stopped after it has written its result.
-					if _, err := supervisors.Kill(filepath.Join(stepsDir(dir), label(attemptKey{job: 4, attempt: 1}, environ.BatchStep))); err != nil {
+					if _, err := supervisors.Kill(filepath.Join(agentdir.StepsDir(dir), workorder.Key{Job: 4, Attempt: 1}.Label(environ.BatchStep))); err != nil {
 						t.Error(err)
 					}
 				})
@@ -128,9 +130,9 @@ func judgeEnd(t *testing.T, point, signal, count string, end *logv1.StepEnded, f
 func (a *Agent) cookieOf(job uint32) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for key, at := range a.attempts {
+	for key, at := range a.attempts.all {
 		for _, s := range at.steps {
-			if key.job == job {
+			if key.Job == job {
 				return s.record.GetCookie()
 			}
 		}
@@ -141,14 +143,14 @@ func (a *Agent) cookieOf(job uint32) string {
 func TestASupervisorThatAnswersNeverAgainIsKilledWithItsStep(t *testing.T) {
 	f, work, dir := newFake(t), t.TempDir(), filepath.Join(t.TempDir(), "agent")
 	l := f.begin(dir, nil)
-	l.a.timeouts.ping = pingTimeouts{200 * time.Millisecond, 200 * time.Millisecond, 400 * time.Millisecond}
+	l.a.timeouts.ping = runner.PingTimeouts{Interval: 200 * time.Millisecond, Response: 200 * time.Millisecond, AfterContinue: 400 * time.Millisecond}
 	f.batch(4, work, "#!/bin/sh\ntouch up\nexec sleep 1000\n", nil)
 	f.eventually("prepared", func() bool { return f.state(4, environ.BatchStep) == prepared })
 	f.want(4, running)
 	waitFor(t, func() bool { _, err := os.Stat(filepath.Join(work, "up")); return err == nil })
 	// As if it were in a debugger: whenever somebody continues it, it is stopped again.
 	l.a.mu.Lock()
-	pid := int(l.a.find(4, 0, environ.BatchStep).handle.State().GetPid())
+	pid := int(l.a.attempts.find(4, 0, environ.BatchStep).runner.Handle().State().GetPid())
 	l.a.mu.Unlock()
 	done := make(chan struct{})
 	go func() {

@@ -11,7 +11,9 @@ import (
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/gpu"
+	"github.com/muster-hpc/muster/node/internal/agentdir"
 	"github.com/muster-hpc/muster/node/internal/protofile"
+	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -33,7 +35,7 @@ func (halfBusyGPU) Changed() <-chan struct{}                                { re
 func (halfBusyGPU) Forget(string)                                           {}
 func (halfBusyGPU) Processes(context.Context) ([]*nodev1.GpuProcess, error) { return nil, nil }
 
-func TestGPUUsageSurvivesARestartAndIsReportedFromLevel10(t *testing.T) {
+func TestGPUUsageSurvivesARestart(t *testing.T) {
 	f, work, dir := newFake(t), t.TempDir(), filepath.Join(t.TempDir(), "agent")
 	withGPU := func(memoryMB uint64) func(*Config) {
 		return func(cfg *Config) {
@@ -43,14 +45,12 @@ func TestGPUUsageSurvivesARestartAndIsReportedFromLevel10(t *testing.T) {
 		}
 	}
 	first := f.begin(dir, withGPU(900))
-	for _, level := range []uint32{9, 10} { // The level is also the job's id.
-		f.batch(level, work, "#!/bin/sh\nuntil [ -e stop ]; do sleep 0.05; done\n", func(d *nodev1.DesiredAttempt) { d.FeatureLevel, d.GpuMask = level, []uint64{1} })
-		f.eventually("prepared", func() bool { return f.state(level, environ.BatchStep) == prepared })
-		f.want(level, running)
-	}
+	f.batch(10, work, "#!/bin/sh\nuntil [ -e stop ]; do sleep 0.05; done\n", func(d *nodev1.DesiredAttempt) { d.GpuMask = []uint64{1} })
+	f.eventually("prepared", func() bool { return f.state(10, environ.BatchStep) == prepared })
+	f.want(10, running)
 	waitFor(t, func() bool {
 		record := &nodev1.AttemptRecord{}
-		return protofile.Read(filepath.Join(attemptsDir(dir), "10.1.1.1"), record) == nil && record.GpuUsage != nil
+		return protofile.Read(filepath.Join(agentdir.AttemptsDir(dir), "10.1.1.1"), record) == nil && record.GpuUsage != nil
 	})
 	if err := first.end(); err != nil {
 		t.Fatal(err)
@@ -59,12 +59,11 @@ func TestGPUUsageSurvivesARestartAndIsReportedFromLevel10(t *testing.T) {
 	waitFor(t, func() bool {
 		second.a.mu.Lock()
 		defer second.a.mu.Unlock()
-		return second.a.attempts[keyOf(10, &apiv1.Fence{Incarnation: 1, Attempt: 1, Placement: 1})].record.GetGpuUsage().GetSampledMs() >= 100
+		return second.a.attempts.all[workorder.NewKey(10, &apiv1.Fence{Incarnation: 1, Attempt: 1, Placement: 1})].record.GetGpuUsage().GetSampledMs() >= 100
 	})
 	if err := os.WriteFile(filepath.Join(work, "stop"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	f.finish(9)
 	f.finish(10)
 	reported := map[uint32]*apiv1.GpuUsage{}
 	f.update(func() {
@@ -76,7 +75,7 @@ func TestGPUUsageSurvivesARestartAndIsReportedFromLevel10(t *testing.T) {
 	})
 	got := reported[10]
 	isHalf := func(part uint64) bool { return got.GetSampledMs() >= 100 && got.SampledMs-2*part <= 2 }
-	if reported[9] != nil || got.GetMaxMemoryMb() != 900 || !isHalf(got.GetBusyMs()) || !isHalf(got.GetEnergyJ()) {
+	if got.GetMaxMemoryMb() != 900 || !isHalf(got.GetBusyMs()) || !isHalf(got.GetEnergyJ()) {
 		t.Errorf("reported: %v", reported)
 	}
 }

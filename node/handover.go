@@ -7,12 +7,12 @@ import (
 	"io/fs"
 	"os"
 
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
+	"github.com/muster-hpc/muster/node/internal/agentdir"
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/lease/handover"
 	"github.com/muster-hpc/muster/node/run/cgroup"
 	"github.com/muster-hpc/muster/node/run/standby"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // This file connects the agent to package handover. keeper.go has what a lease keeper does differently.
@@ -39,7 +39,7 @@ func ReadKeeperRecord(dir string) (*nodev1.KeeperRecord, error) { return handove
 // takeOverAsAgent locks the directory and stops the node's lease keeper, if one runs.
 func (a *Agent) takeOverAsAgent() error {
 	var err error
-	a.lock, err = lockDir(a.cfg.Dir)
+	a.lock, err = agentdir.Lock(a.cfg.Dir)
 	setup := a.cfg.KeeperSetup
 	if err != nil || setup == nil {
 		return err
@@ -62,7 +62,7 @@ func (a *Agent) takeOverAsKeeper() error {
 		return err
 	}
 	a.handover = h
-	if err := errors.Join(os.RemoveAll(a.reportsDir()), os.MkdirAll(a.reportsDir(), 0o700)); err != nil {
+	if err := errors.Join(os.RemoveAll(a.cfg.reportsDir()), os.MkdirAll(a.cfg.reportsDir(), 0o700)); err != nil {
 		return fmt.Errorf("empty the lease keeper's journal: %w", err)
 	}
 	return nil
@@ -71,7 +71,7 @@ func (a *Agent) takeOverAsKeeper() error {
 // VacateSocket removes the socket that an earlier agent or keeper left at SocketPath. A keeper leaves the socket of an agent that
 // has started since Open, and gets ErrKeeperNotNeeded.
 func (a *Agent) VacateSocket() error {
-	if a.isKeeper() {
+	if a.cfg.isKeeper() {
 		return a.handover.VacateAgentSocket()
 	}
 	if err := os.Remove(a.SocketPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -82,7 +82,7 @@ func (a *Agent) VacateSocket() error {
 
 // runHandover runs for the life of an agent or a keeper. An error ends that life.
 func (a *Agent) runHandover(ctx context.Context) error {
-	if !a.isKeeper() {
+	if !a.cfg.isKeeper() {
 		return a.handover.RunAgent(ctx, a.heartbeatStatus)
 	}
 	return a.handover.RunKeeper(ctx, func() bool {
@@ -97,7 +97,7 @@ func (a *Agent) heartbeatStatus() handover.Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	status := handover.Status{NeedsLease: a.needsLease(), Lease: a.peerBook.LeaseLength(), FenceWindow: a.peerBook.FenceWindow()}
-	status.GPUConditions, status.GPUsKnown = a.health.conditions.Of(gpuwatch.Owner)
+	status.GPUConditions, status.GPUsKnown = a.health.Conditions.Of(gpuwatch.Owner)
 	return status
 }
 
@@ -108,15 +108,15 @@ func (a *Agent) needsLease() bool {
 		return true
 	}
 	ordersUnknown := a.control.holds == nil
-	for _, at := range a.attempts {
-		if at.record.GetReaped() || a.ofEarlierBoot(at) {
+	for _, at := range a.attempts.all {
+		if at.record.GetReaped() || at.isOfEarlierBoot {
 			continue
 		}
 		if ordersUnknown || at.reaping {
 			return true
 		}
 		for _, s := range at.steps {
-			if !s.phase.over() {
+			if !s.phase.IsOver() {
 				return true
 			}
 		}

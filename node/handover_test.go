@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/runner"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/run/standby"
+	"github.com/muster-hpc/muster/node/workorder"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
 // agentWithWatchdog starts an agent with a watchdog and a running job 31 that self-fences. The keeper does nothing: the test plays its part.
@@ -37,7 +39,7 @@ func TestAnAgentRespectsTheLeaseAndDeadlineOfItsKeeper(t *testing.T) {
 	t.Parallel()
 	f, dir := newFake(t), filepath.Join(t.TempDir(), "agent")
 	l := agentWithWatchdog(t, f, dir)
-	supervisor, err := run.Attach(t.Context(), filepath.Join(dir, "steps", label(attemptKey{job: 31, attempt: 1}, environ.BatchStep)))
+	supervisor, err := run.Attach(t.Context(), filepath.Join(dir, "steps", workorder.Key{Job: 31, Attempt: 1}.Label(environ.BatchStep)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,14 +50,14 @@ func TestAnAgentRespectsTheLeaseAndDeadlineOfItsKeeper(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.update(func() { f.down["c1"], f.down["c2"] = true, true })
-	waitFor(t, func() bool { return l.a.boot() > l.deadline()+2*deadlineSlack })
+	waitFor(t, func() bool { return l.a.boot() > l.deadline()+2*runner.DeadlineSlack })
 	if left, known := l.a.Lease(); !known || left == 0 {
 		t.Errorf("peers are told that %v is left of the lease (known: %t), though the keeper holds one", left, known)
 	}
 	if !l.runs(31) {
 		t.Error("the agent ended the step at its own deadline, which the keeper had moved")
 	}
-	if _, err := supervisor.Terminate(t.Context(), 0, ""); err != nil {
+	if _, err := supervisor.End(t.Context(), &supervisorv1.Terminate{}); err != nil {
 		t.Error(err)
 	}
 	waitFor(t, func() bool { return !l.runs(31) })
@@ -66,9 +68,9 @@ func TestAnAgentSharesEveryLeaseAndYieldsToAKeeper(t *testing.T) {
 	f := newFake(t)
 	l := agentWithWatchdog(t, f, filepath.Join(t.TempDir(), "agent"))
 	l.a.mu.Lock()
-	ownEnd := l.a.boot() + l.a.lease.Remaining()
-	if end, deadline := l.a.handover.SharedLease(); end < ownEnd || deadline < l.a.lease.Deadline() {
-		t.Errorf("a keeper would know the lease until %v and the deadline %v; the agent has %v and %v", end, deadline, ownEnd, l.a.lease.Deadline())
+	ownEnd := l.a.boot() + l.a.lease.State().Remaining
+	if end, deadline := l.a.handover.SharedLease(); end < ownEnd || deadline < l.a.lease.State().Deadline {
+		t.Errorf("a keeper would know the lease until %v and the deadline %v; the agent has %v and %v", end, deadline, ownEnd, l.a.lease.State().Deadline)
 	}
 	l.a.mu.Unlock()
 	l.a.handover.Board.TakeOver()

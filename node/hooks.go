@@ -5,9 +5,12 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/muster-hpc/muster/node/internal/agentdir"
 	"github.com/muster-hpc/muster/node/internal/evaluated"
 	"github.com/muster-hpc/muster/node/internal/hook"
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/node/internal/jobdirs"
+	"github.com/muster-hpc/muster/node/internal/outcome"
+	"github.com/muster-hpc/muster/node/workorder"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 	"github.com/muster-hpc/muster/proto/policy"
@@ -16,29 +19,32 @@ import (
 // listHooks returns the features that follow attempts, in the order in which they get each event.
 func (a *Agent) listHooks() hook.List {
 	return hook.List{
-		newNoticeHook(a),
+		newNoticeHook(a.notices, a.attempts),
 		// What a script has trained is reported ahead of the last scan for what it has saved.
 		a.watcher.Hook(),
 		a.checkpoints.Hook(),
-		evaluated.Checker{UserOf: a.userOf, Report: a.append, Log: a.log}.Hook(),
+		evaluated.Checker{UserOf: a.accounts.User, Report: a.append, Log: a.log}.Hook(),
 		a.containers.Hook(),
 	}
 }
 
 // attend passes on the orders of the attempts that are to prepare or to run. a.mu is held.
 func (a *Agent) attend(ctx context.Context) {
-	a.checkpoints.FollowLocal(ctx, a.control.desired, a.control.settings, prepareTimeout(a.control.settings))
+	a.checkpoints.FollowLocal(ctx, a.control.desired, a.control.settings, workorder.PrepareTimeout(a.control.settings))
 	for _, order := range a.control.desired {
-		at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]
+		at := a.attempts.all[workorder.KeyOf(order)]
 		if !at.isLive() || order.GetWant() == nodev1.WorkState_WORK_STATE_ENDED {
 			continue
 		}
 		a.vet(ctx, at, order)
-		event := at.describe(order, a.control.settings)
+		event := a.describe(at, order)
 		for _, want := range order.GetSteps() {
-			if s := at.steps[want.GetStep().GetId()]; s != nil && !s.phase.over() {
+			if s := at.steps[want.GetStep().GetId()]; s != nil && !s.phase.IsOver() {
 				event.Steps = append(event.Steps, s.record)
-				s.followPolicy(order.GetJob().GetSpec())
+				if spec := order.GetJob().GetSpec(); a.timingOf(s).ChangesWith(spec) {
+					s.changedSpec = spec
+					s.resendTiming()
+				}
 			}
 		}
 		a.hooks.Ordered(ctx, event)
@@ -50,8 +56,8 @@ func (at *attempt) isLive() bool {
 	return at != nil && !at.ended && !at.reaping && !at.record.GetReaped()
 }
 
-// describe returns an attempt as the hooks see it. Agent.mu is held.
-func (at *attempt) describe(order *nodev1.DesiredAttempt, settings *apiv1.Settings) hook.Attempt {
+// describe returns an attempt as the hooks see it. a.mu is held.
+func (a *Agent) describe(at *attempt, order *nodev1.DesiredAttempt) hook.Attempt {
 	if order == nil { // A later placement took the attempt's place, so its end has no order.
 		for _, s := range at.steps {
 			order = s.record.GetOrder()
@@ -59,33 +65,43 @@ func (at *attempt) describe(order *nodev1.DesiredAttempt, settings *apiv1.Settin
 		}
 	}
 	return hook.Attempt{
-		Name: attemptFile(at.record), Job: at.record.GetJobId(), Fence: at.record.GetFence(),
-		Order: order, Settings: settings,
-		IsStarted: at.record.GetStartBootNs() != 0, HasStorage: at.hasStorage(), Progress: at.record.GetProgress(),
+		Name: agentdir.AttemptFile(at.record), Job: at.record.GetJobId(), Fence: at.record.GetFence(),
+		Order: order, Settings: a.control.settings,
+		IsStarted: at.record.GetStartBootNs() != 0, HasStorage: at.hasStorage(a.dirs), Progress: at.record.GetProgress(),
 	}
 }
 
 // describeEnd returns a step that has ended in a state, as the hooks see it. a.mu is held.
 func (a *Agent) describeEnd(s *step, state *supervisorv1.StepState) hook.Step {
-	order, at := s.record.GetOrder(), a.attempts[s.key]
+	order, at := s.record.GetOrder(), a.attempts.all[s.key]
 	if at == nil { // The attempt has been removed already.
-		at = &attempt{record: &nodev1.AttemptRecord{JobId: s.key.job, Fence: order.GetFence()}, ended: true}
-	}
-	hasFailed := func(t *supervisorv1.TaskState) bool {
-		return t.GetExit().GetCode() != 0 || t.GetExit().GetSignal() != 0
+		at = &attempt{record: &nodev1.AttemptRecord{JobId: s.key.Job, Fence: order.GetFence()}, ended: true}
 	}
 	isJudged := func() bool {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		hasPolicy := policy.Applies(order.GetJob().GetSpec())
-		return hasPolicy && order.GetFeatureLevel() >= hook.TrainingStepsLevel && !at.ended && !at.reaping
+		return policy.Applies(order.GetJob().GetSpec()) && !at.ended && !at.reaping
 	}
 	var written uint64
 	for _, task := range state.GetTasks() {
 		written += task.GetUsage().GetWrittenBytes()
 	}
 	return hook.Step{
-		Attempt: at.describe(order, a.control.settings), ID: s.id, Record: s.record, WrittenBytes: written,
-		HasFailed: slices.ContainsFunc(state.GetTasks(), hasFailed), IsJudged: sync.OnceValue(isJudged),
+		Attempt: a.describe(at, order), ID: s.id, Record: s.record, WrittenBytes: written,
+		HasFailed: slices.ContainsFunc(state.GetTasks(), outcome.HasBadExit), IsJudged: sync.OnceValue(isJudged),
 	}
+}
+
+// hasStorage reports whether the attempt's directories were found, by this or an earlier life of the agent. Checkpoints are not
+// looked at before. Agent.mu is held.
+func (at *attempt) hasStorage(dirs *jobdirs.Checker) bool {
+	if at.record.GetStartBootNs() != 0 || dirs.Found(at.key()) != nil {
+		return true
+	}
+	for _, s := range at.steps {
+		if s.adopted {
+			return true
+		}
+	}
+	return false
 }

@@ -103,7 +103,6 @@ func TestAScriptsTrainingAndThenItsSavesAreReportedBeforeItsEnd(t *testing.T) {
 	f, work, s := newFake(t), t.TempDir(), &shelf{}
 	f.begin(filepath.Join(t.TempDir(), "agent"), func(c *Config) { c.Checkpoints = s })
 	f.batch(3, work, "#!/bin/sh\nfor i in 1 2 3 4 5 6 7; do echo step $i loss 0.5; done\n", func(d *nodev1.DesiredAttempt) {
-		d.FeatureLevel = hook.TrainingStepsLevel
 		d.Job.Spec.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{work}, ScanIntervalS: 3600}
 		d.Job.Spec.Recovery = &apiv1.RecoveryPolicy{AutoResume: new(true), Hang: &apiv1.HangDetection{ProgressPattern: `step (\d+)`}}
 	})

@@ -13,12 +13,12 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/retention"
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/node/workorder"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // supervisorPID is that of a running step's supervisor.
@@ -26,7 +26,7 @@ func supervisorPID(t *testing.T, a *Agent, job, step uint32) int {
 	t.Helper()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return int(a.find(job, 0, step).handle.State().GetPid())
+	return int(a.attempts.find(job, 0, step).runner.Handle().State().GetPid())
 }
 
 func TestAStoppedSupervisorKeepsNothingAlive(t *testing.T) {
@@ -154,7 +154,7 @@ func TestFinishedAttemptsAreForgottenOldestFirstAndLiveOnesNever(t *testing.T) {
 	age := func(job uint32, d time.Duration) {
 		l.a.mu.Lock()
 		defer l.a.mu.Unlock()
-		at := l.a.attempts[attemptKey{job, 1, 1, 1}]
+		at := l.a.attempts.all[workorder.Key{Job: job, Incarnation: 1, Attempt: 1, Placement: 1}]
 		at.record.ReapedTime = timestamppb.New(time.Now().Add(-d))
 	}
 	age(33, retention.DefaultLimits.Age/2)

@@ -88,7 +88,7 @@ func TestARestartReportsAnOutageForAHungFetchOrABrokenRuntime(t *testing.T) {
 			})
 			f.batch(5, dir, "#!/bin/sh\n", func(d *nodev1.DesiredAttempt) {
 				inContainer(d)
-				d.FeatureLevel, d.Job.Status.Restarts = containersLevel, 1
+				d.Job.Status.Restarts = 1
 			})
 			f.eventually("the preparation fails", func() bool { return f.failed(5) != nil })
 			if failure := f.failed(5); failure.GetUsersFault() || !strings.Contains(failure.GetStorageFault().GetMessage(), cause) {

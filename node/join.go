@@ -4,17 +4,12 @@ import (
 	"context"
 	"log/slog"
 
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/membership"
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// ErrNotAdmitted is wrapped by the error of Run when no controller will ever admit the agent as it is.
-var ErrNotAdmitted = contact.ErrNotAdmitted
-
-// ErrRemoved is wrapped, beside ErrNotAdmitted, when an operator has removed the node from the cluster.
+// ErrRemoved is wrapped by the error of Run when an operator has removed the node from the cluster.
 var ErrRemoved = contact.ErrRemoved
 
 // ReadCluster returns the cluster that the node with an agent directory belongs to, and its current controllers. The record is
@@ -27,7 +22,7 @@ func (a *Agent) join(ctx context.Context) error {
 	applicant := contact.Applicant{
 		Spec: a.cfg.Spec, Instance: a.instance, HighestJob: a.highestJob,
 		Lease: a.control.leaseLength(), Rebooted: a.rebooted, WasAdmitted: a.control.joins > 0, Reboot: a.followRebootOrder,
-		Removed: a.withdrawFromPeers,
+		Removed: a.lease.Withdraw,
 	}
 	a.mu.Unlock()
 	admission, err := a.client.Join(ctx, applicant)
@@ -57,25 +52,22 @@ func (a *Agent) applyAdmission(admission contact.Admission) {
 	sameIdentity := c.joins > 0 && c.number == res.GetNumber() && c.epoch == res.GetEpoch() && c.cluster == res.GetClusterName()
 	c.joins++
 	c.number, c.epoch, c.cluster = res.GetNumber(), res.GetEpoch(), res.GetClusterName()
-	c.settings, c.joinLevel = res.GetSettings(), res.GetFeatureLevel()
-	c.level = c.joinLevel
-	a.observer().SettingsChanged(c.settings)
-	c.holds, c.rejoin, c.withdrawn = nil, false, false
+	c.settings, c.level = res.GetSettings(), res.GetFeatureLevel()
+	a.cfg.Observer.SettingsChanged(c.settings)
+	c.holds, c.rejoin = nil, false
 	if membership.CompareRevisions(res.GetRevision(), c.seen) > 0 {
 		c.seen = res.GetRevision()
 	}
-	a.beginRunLog(res.GetRevision(), a.members.Record().GetName() == "" && a.highest == 0 && len(a.attempts) == 0)
-	a.noteIncarnation(a.members.Apply(membership.Response{
+	a.restore.BeginRunLog(res.GetRevision(), a.members.Record().GetName() == "" && a.highest == 0 && len(a.attempts.all) == 0)
+	a.notePosition(a.members.Apply(membership.Response{
 		Address: admission.Address, ClusterName: c.cluster, Position: res.GetPosition(), Members: res.GetMembers(),
 	}))
-	a.health.site.Configure(c.settings, c.cluster)
+	a.health.Site.Configure(c.settings, c.cluster)
 	a.peerBook.Update(nil, c.settings)
 	a.mu.Unlock()
 
 	a.members.Save()
-	if err := a.extensionFile.MarkJoined(); err != nil {
-		a.log.Error("this node can neither ask its witnesses nor be one; check the disk of the agent's directory and restart the agent", "err", err)
-	}
+	a.lease.NoteAdmission()
 	a.rebooter.Reset()
 	level := slog.LevelInfo
 	if sameIdentity {
@@ -91,22 +83,24 @@ func (a *Agent) applyAdmission(admission contact.Admission) {
 func (a *Agent) highestJob() uint32 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for key := range a.attempts {
-		a.highest = max(a.highest, key.job)
+	for key := range a.attempts.all {
+		a.highest = max(a.highest, key.Job)
 	}
 	return a.highest
 }
 
-// networksLevel is the feature level from which controllers keep NodeSpec.other_addresses. The agent may not import package fsm.
-const networksLevel = 10
-
-// fenceDelayLevel is that for NodeSpec.delays_fencing.
-const fenceDelayLevel = 12
-
-// specWasCut reports whether the node must join again: the feature level of its last join dropped a part of its specification that the
-// current level keeps.
-func specWasCut(spec *apiv1.NodeSpec, joinLevel, currentLevel uint32) bool {
-	hasReached := func(level uint32) bool { return joinLevel < level && currentLevel >= level }
-	return describesFabric(spec) && hasReached(fabricLevel) || spec.CanReboot != nil && hasReached(rebootLevel) ||
-		len(spec.OtherAddresses) > 0 && hasReached(networksLevel) || spec.DelaysFencing && hasReached(fenceDelayLevel)
+// followRebootOrder is contact.Applicant.Reboot. A lease keeper has no program, and leaves the reboot to the next agent.
+func (a *Agent) followRebootOrder(epoch uint32) (failure string) {
+	a.lease.Withdraw()
+	a.mu.Lock()
+	job, busy := a.attempts.findRunningJob()
+	a.mu.Unlock()
+	switch {
+	case len(a.cfg.RebootProgram) == 0:
+		return ""
+	case busy: // The controllers do not know of this work, for example after a restore.
+		a.log.Warn("the reboot waits for a job that still runs on this node", "job", job)
+		return ""
+	}
+	return a.rebooter.Run(epoch)
 }

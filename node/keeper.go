@@ -3,16 +3,16 @@ package node
 import (
 	"context"
 	"path/filepath"
-	"slices"
 	"time"
-
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/lease/handover"
+	"github.com/muster-hpc/muster/node/reconcile"
 	"github.com/muster-hpc/muster/node/run/standby"
+	"github.com/muster-hpc/muster/node/workorder"
 	"github.com/muster-hpc/muster/ops/host/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // A lease keeper is an Agent that stands in for one that is away (Config.Keeper). It renews the lease, follows the running steps and
@@ -36,25 +36,25 @@ type Keeper struct {
 	GPUConditions []*apiv1.Condition
 }
 
-func (a *Agent) isKeeper() bool { return a.cfg.Keeper != nil }
+func (c *Config) isKeeper() bool { return c.Keeper != nil }
 
 // IsOnlyWitness reports whether this is the lease keeper of a node without work. It only answers the nodes of which this one is a
 // witness, so that their jobs outlast an outage of all controllers and agents. It does not join, so the node is shown as down.
-func (a *Agent) IsOnlyWitness() bool { return a.isKeeper() && a.cfg.Keeper.Board.IsOnlyWitness() }
+func (a *Agent) IsOnlyWitness() bool { return a.cfg.isKeeper() && a.cfg.Keeper.Board.IsOnlyWitness() }
 
 // reportsDir holds the journal and the ledger memory.
-func (a *Agent) reportsDir() string {
-	if a.isKeeper() {
-		return filepath.Join(standby.Dir(a.cfg.Dir), "reports")
+func (c *Config) reportsDir() string {
+	if c.isKeeper() {
+		return filepath.Join(standby.Dir(c.Dir), "reports")
 	}
-	return a.cfg.Dir
+	return c.Dir
 }
 
 // awaitReader holds back a keeper's report that a step has ended until the step's srun has reached the keeper. An srun that learns of the
-// end from the controllers and cannot read the output fails, and with it the job's script. One that knows no keeper (it is older, or
-// the cluster is below the level of keeper addresses) waits for the agent instead. It returns false if ctx ended.
+// end from the controllers and cannot read the output fails, and with it the job's script. An older one, which knows no keeper,
+// waits for the agent instead. It returns false if ctx ended.
 func (a *Agent) awaitReader(ctx context.Context, s *step) bool {
-	for a.isKeeper() && !a.endMayBeReported(s) {
+	for a.cfg.isKeeper() && !a.endMayBeReported(s) {
 		if !wake.Sleep(ctx, readerPoll) {
 			return false
 		}
@@ -65,14 +65,12 @@ func (a *Agent) awaitReader(ctx context.Context, s *step) bool {
 func (a *Agent) endMayBeReported(s *step) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	endedByItself := s.phase == PhaseEnded && s.startNS != 0 && s.end == nil && !s.final.GetDeadline() && !s.final.GetTimeLimit()
+	endedByItself := s.phase == reconcile.PhaseEnded && s.startNS != 0 && !s.isEnding && !s.final.GetDeadline() && !s.final.GetTimeLimit()
 	if !endedByItself || s.id == environ.BatchStep || s.wasRead {
 		return true
 	}
 	// Once its end is ordered, or the controllers no longer speak of it, nothing is gained by waiting.
-	attemptGoesOn := slices.ContainsFunc(a.control.desired, func(order *nodev1.DesiredAttempt) bool {
-		return keyOf(order.GetJob().GetId(), order.GetFence()) == s.key && order.GetWant() == nodev1.WorkState_WORK_STATE_RUNNING
-	})
+	attemptGoesOn := workorder.Find(a.control.desired, s.key).GetWant() == nodev1.WorkState_WORK_STATE_RUNNING
 	ordersKnown := a.control.holds != nil
-	return ordersKnown && (!attemptGoesOn || a.wanted(s) != nodev1.WorkState_WORK_STATE_RUNNING)
+	return ordersKnown && (!attemptGoesOn || a.control.wanted(s) != nodev1.WorkState_WORK_STATE_RUNNING)
 }

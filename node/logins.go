@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/sessions"
+	"github.com/muster-hpc/muster/node/workorder"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -29,40 +30,30 @@ func (a *Agent) userOrders(uid uint32) map[uint32]*nodev1.DesiredAttempt {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	orders := map[uint32]*nodev1.DesiredAttempt{}
-	for key, at := range a.attempts {
+	for key, at := range a.attempts.all {
 		owner := at.record.GetOwner()
-		isOver := at.ended || at.reaping || at.record.GetReaped() || a.ofEarlierBoot(at)
+		isOver := at.ended || at.reaping || at.record.GetReaped() || at.isOfEarlierBoot
 		if owner != nil && owner.Uid == uid && !isOver {
-			orders[key.job] = a.knownOrder(at)
+			orders[key.Job] = at.knownOrder(a.control.desired)
 		}
 	}
 	return orders
 }
 
-// knownOrder is nil for an attempt without steps, from a restart of the agent until a controller answers. a.mu is held.
-func (a *Agent) knownOrder(at *attempt) *nodev1.DesiredAttempt {
-	for _, order := range a.control.desired {
-		if a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())] == at {
-			return order
-		}
-	}
-	return cmp.Or(at.recordedOrder(), at.started)
-}
-
 // attemptsPastFenceDelay is sessions.Config.PastDelay. It leaves an attempt with a live step to that step's supervisor, which may have
 // obtained a later deadline.
 func (a *Agent) attemptsPastFenceDelay() (overdue []confine.Attempt) {
-	if !a.extender.HasWitnesses() {
+	if !a.lease.HasWitnesses() {
 		return nil
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	_, deadline := a.lease.OfNode()
-	for key, at := range a.attempts {
-		delay := fenceDelayOf(a.knownOrder(at))
+	deadline := a.lease.State().NodeDeadline
+	for key, at := range a.attempts.all {
+		delay := workorder.FenceDelay(at.knownOrder(a.control.desired))
 		hasLiveStep := slices.ContainsFunc(slices.Collect(maps.Values(at.steps)), (*step).selfFences)
 		if delay > 0 && deadline != 0 && a.boot() >= deadline+delay && !hasLiveStep {
-			overdue = append(overdue, confine.Attempt{Job: key.job, Number: key.attempt})
+			overdue = append(overdue, confine.Attempt{Job: key.Job, Number: key.Attempt})
 		}
 	}
 	return overdue
@@ -71,9 +62,7 @@ func (a *Agent) attemptsPastFenceDelay() (overdue []confine.Attempt) {
 func (a *Agent) connectSessions() {
 	opened := a.boot()
 	a.sessions.Config = sessions.Config{Node: a.isolation, Jobs: a.userOrders, Log: a.log, UntilDeadline: func() time.Duration {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		_, deadline := a.lease.OfNode()
+		deadline := a.lease.State().NodeDeadline
 		ofUnknownLease := opened + a.peerBook.LeaseLength() + a.peerBook.FenceWindow()
 		return cmp.Or(deadline, ofUnknownLease) - a.boot()
 	}}

@@ -7,11 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/agentdir"
+	"github.com/muster-hpc/muster/node/internal/contact"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
-	"github.com/muster-hpc/muster/node/environ"
 )
 
 // admitTo makes the fake a cluster with one member. Without an id it is of a release that knows no positions.
@@ -51,7 +52,7 @@ func TestOlderControllersAreToldApartByTheirMembers(t *testing.T) {
 	l = f.begin(dir, nil)
 	err := <-l.done
 	l.done <- nil
-	if !errors.Is(err, ErrNotAdmitted) || !strings.Contains(err.Error(), "muster-agent leave") {
+	if !errors.Is(err, contact.ErrNotAdmitted) || !strings.Contains(err.Error(), "muster-agent leave") {
 		t.Fatalf("the agent ended with %v", err)
 	}
 }
@@ -63,7 +64,7 @@ func TestANodeDoesNotLeaveItsClusterWhileAnythingRuns(t *testing.T) {
 	f.eventually("prepared", func() bool { return f.state(3, environ.BatchStep) == prepared })
 	f.want(3, running)
 	f.eventually("running", func() bool { return f.state(3, environ.BatchStep) == running })
-	if err := Leave(dir); !errors.Is(err, ErrDirInUse) {
+	if err := Leave(dir); !errors.Is(err, agentdir.ErrInUse) {
 		t.Errorf("with a running agent: %v", err)
 	}
 	_ = l.end()

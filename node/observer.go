@@ -7,8 +7,8 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// Observer is told what the controllers tell the agent, so that monitoring does not need the agent's lock. That lock is held during
-// the calls: the methods must not wait or call the agent. They may keep their arguments, and must not change them.
+// Observer is told what the controllers tell the agent, so that monitoring does not need the agent's lock. The methods may be
+// called at the same time, and under that lock: they must not wait or call the agent. They may keep their arguments, and must not change them.
 type Observer interface {
 	// LeaseRenewed is called with the time until the lease ends.
 	LeaseRenewed(left time.Duration)
@@ -20,13 +20,6 @@ type Observer interface {
 	SettingsChanged(*apiv1.Settings)
 	// OrdersChanged is called with all attempts that hold resources on the node.
 	OrdersChanged([]*nodev1.DesiredAttempt)
-}
-
-func (a *Agent) observer() Observer {
-	if a.cfg.Observer == nil {
-		return noObserver{}
-	}
-	return a.cfg.Observer
 }
 
 type noObserver struct{}

@@ -3,37 +3,34 @@ package node
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
-	"os"
 	"path/filepath"
 	"time"
 
-	"golang.org/x/sys/unix"
-
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-
-	"github.com/muster-hpc/muster/node/internal/binding"
-	"github.com/muster-hpc/muster/node/internal/blobs"
+	"github.com/muster-hpc/muster/node/internal/access"
+	"github.com/muster-hpc/muster/node/internal/agentdir"
 	"github.com/muster-hpc/muster/node/internal/compilecache"
 	"github.com/muster-hpc/muster/node/internal/confine"
 	"github.com/muster-hpc/muster/node/internal/contact"
+	"github.com/muster-hpc/muster/node/internal/jobdirs"
 	"github.com/muster-hpc/muster/node/internal/membership"
+	"github.com/muster-hpc/muster/node/internal/nodehealth"
+	"github.com/muster-hpc/muster/node/internal/notices"
 	"github.com/muster-hpc/muster/node/internal/reboot"
 	"github.com/muster-hpc/muster/node/internal/retention"
-	"github.com/muster-hpc/muster/node/internal/writequeue"
+	"github.com/muster-hpc/muster/node/internal/runlog"
+	"github.com/muster-hpc/muster/node/internal/runner"
+	"github.com/muster-hpc/muster/node/internal/steptrace"
 	"github.com/muster-hpc/muster/node/journal"
-	"github.com/muster-hpc/muster/node/lease"
 	"github.com/muster-hpc/muster/node/lease/handover"
 	"github.com/muster-hpc/muster/node/lease/peers"
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/node/watch/postmortem"
+	"github.com/muster-hpc/muster/node/workorder"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
-
-// ErrDirInUse is the error of Open for a directory that another agent has.
-var ErrDirInUse = errors.New("another agent uses the directory")
 
 // identity tells this agent from others that have used the node's name.
 type identity struct {
@@ -45,7 +42,7 @@ type identity struct {
 }
 
 // Open takes possession of the directory and reads what earlier agents left there. It adopts nothing yet: Run does. The error
-// wraps ErrDirInUse if another agent has the directory.
+// wraps agentdir.ErrInUse if another agent has the directory.
 func Open(cfg Config) (*Agent, error) {
 	a := newAgent(cfg)
 	if err := a.open(); err != nil {
@@ -56,27 +53,29 @@ func Open(cfg Config) (*Agent, error) {
 
 // newAgent creates the parts that do not need the directory.
 func newAgent(cfg Config) *Agent {
-	traces := &traceIndex{byJob: map[uint32]attemptTrace{}}
+	traces := new(steptrace.Index)
 	a := &Agent{
 		cfg:         cfg,
-		log:         jobtrace.WithTraceIDs(cfg.Log.With("node", cfg.Spec.GetName()), traces.find),
+		log:         jobtrace.WithTraceIDs(cfg.Log.With("node", cfg.Spec.GetName()), traces.Find),
 		traces:      traces,
 		boot:        cfg.Boot,
-		timeouts:    timeouts{forceAfter, stuckAfter, pingTimeouts{pingInterval, commandTimeout, pingAfterContinue}},
+		timeouts:    timeouts{forceAfter, stuckAfter, runner.DefaultPingTimeouts},
 		handover:    new(handover.Handover),
-		paths:       jobPaths{node: cfg.Spec.GetName(), hasPrivateDirs: cfg.Private != nil},
+		paths:       workorder.Paths{Node: cfg.Spec.GetName(), HasPrivateDirs: cfg.Private != nil},
 		isolation:   confine.Node{Spec: cfg.Spec, Cgroups: cfg.Groups, Private: cfg.Private, BindCPUs: cfg.BindCPUs},
 		supervisors: cfg.Supervisors,
 		work:        wake.NewSignal(),
 		news:        wake.NewSignal(),
 		outageEnded: wake.NewSignal(),
 		reconciled:  wake.NewSignal(),
-		attempts:    make(map[attemptKey]*attempt),
-		index:       newAttemptIndex(),
+		attempts:    newAttemptTable(),
 		changed:     make(chan struct{}),
 	}
 	if a.boot == nil {
 		a.boot = func() time.Duration { return time.Duration(run.BootNow()) }
+	}
+	if a.cfg.Observer == nil {
+		a.cfg.Observer = noObserver{}
 	}
 	if a.cfg.Blobs == nil {
 		a.cfg.Blobs = NewBlobCache()
@@ -85,8 +84,8 @@ func newAgent(cfg Config) *Agent {
 		a.supervisors = run.NewPool(cfg.Supervisor, cfg.IdleSupervisors, a.log)
 	}
 	a.connectSessions()
-	a.binder = binding.New(a.isolation)
-	a.records = recordStore{dir: cfg.Dir, node: cfg.Spec.GetName(), isKeeper: a.isKeeper(), log: a.log, writes: new(writequeue.Queue)}
+	a.records = agentdir.NewStore(cfg.Dir, cfg.Spec.GetName(), cfg.isKeeper(), a.log)
+	a.notices = notices.Writer{Store: a.records, Now: a.boot, Wake: a.work.Notify, Log: a.log}
 	a.retention = retention.New(retention.DefaultLimits, a.work.Notify)
 	return a
 }
@@ -94,11 +93,11 @@ func newAgent(cfg Config) *Agent {
 // open first makes this process the one that acts for the node, and only then reads the directory.
 func (a *Agent) open() error {
 	dir := a.cfg.Dir
-	if err := openDir(dir, agentDirMode); err != nil {
+	if err := agentdir.Make(dir); err != nil {
 		return err
 	}
 	takeOver := a.takeOverAsAgent
-	if a.isKeeper() {
+	if a.cfg.isKeeper() {
 		takeOver = a.takeOverAsKeeper
 	}
 	if err := takeOver(); err != nil {
@@ -107,29 +106,42 @@ func (a *Agent) open() error {
 	if err := a.openContact(); err != nil {
 		return err
 	}
-	if err := openDir(stepsDir(dir), stepsDirMode); err != nil {
+	if err := agentdir.MakeRecordDirs(dir); err != nil {
 		return err
-	}
-	if err := os.MkdirAll(attemptsDir(dir), 0o700); err != nil {
-		return fmt.Errorf("make the agent's directory: %w", err)
 	}
 	var err error
 	if a.identity, err = loadIdentity(dir, a.cfg.BootID); err != nil {
 		return err
 	}
-	a.interruptRunLogAfterReboot()
-	a.openWitnesses()
-	if a.journal, err = openJournal(a.reportsDir(), a.log); err != nil {
+	if a.rebooted && !a.cfg.isKeeper() { // The last records before the reboot may not have reached the disk.
+		if err := runlog.At(dir).Interrupt(); err != nil {
+			a.log.Warn("cannot write the log of finished attempts", "err", err)
+		}
+	}
+	a.lease = openLease(a)
+	a.runners = runner.Config{
+		Pool: a.supervisors, Now: a.boot, Handover: a.handover, DeadlineExtended: a.lease.AdoptDeadline, Fault: a.fault, Log: a.log,
+	}
+	if a.journal, err = openJournal(a.cfg.reportsDir(), a.log); err != nil {
 		return err
 	}
-	a.health = openHealth(&a.cfg, a.instance.GetBootId(), a.liveCookies, a.unreapedAttempts, a.news.Notify, a.log)
+	a.health = openHealth(a)
 	a.rebooter = reboot.New(reboot.Config{
 		Program: a.cfg.RebootProgram, Dir: dir, Node: a.cfg.Spec.GetName(), BootID: a.instance.GetBootId(), Log: a.log,
 	})
-	a.lease = lease.New(a.boot, a.handover)
 	if err := a.load(); err != nil {
 		return err
 	}
+	return a.openJobParts()
+}
+
+// openJobParts creates the parts that launch and watch jobs. The stored attempts have been read.
+func (a *Agent) openJobParts() (err error) {
+	node := a.cfg.Spec.GetName()
+	a.accounts = access.Accounts{Node: node, Hosts: a.hosts, Storage: a.health.Storage}
+	a.dirs = jobdirs.New(jobdirs.Config{
+		Monitor: a.health.Storage, Paths: a.paths, UserOf: a.accounts.User, Settings: a.Settings, Changed: a.work.Notify,
+	})
 	if a.checkpoints, err = openCheckpoints(a); err != nil {
 		return err
 	}
@@ -137,7 +149,11 @@ func (a *Agent) open() error {
 		return err
 	}
 	a.compiled = compilecache.Open(a.cfg.Dir, a.rebooted, a.log)
+	a.preparer = newPreparer(a)
+	a.restore = newRestoreTracker(a)
 	a.watcher = newWatcher(a)
+	a.examiner = &postmortem.Examiner{Node: node, Watcher: a.watcher, UserOf: a.accounts.User, Append: a.append, Log: a.log}
+	a.faults = newFaultReporter(a)
 	a.hooks = a.listHooks()
 	return nil
 }
@@ -152,19 +168,26 @@ func (a *Agent) openContact() error {
 	if err != nil {
 		return err
 	}
-	a.hostAccess = loadHostAccess(cfg.Dir, a.log)
+	a.hosts = access.LoadHosts(cfg.Dir, a.log)
 	a.peerBook = peers.LoadBook(cfg.Dir, cfg.Spec.GetName(), a.log)
-	a.network = peers.NewPaths(new(net.Dialer))
-	a.poller = peers.NewPoller(peers.PollerConfig{
-		Client: cfg.Peers, Now: a.boot, NextPoll: a.nextPeerPoll, Extend: a.extendDeadline, OutageEnded: a.outageEnded.Notify,
-	})
 	a.prober = peers.NewProber(cfg.Peers, a.news.Notify, a.log)
 	a.client = contact.New(contact.Config{
 		Direct: cfg.Controllers, Relay: cfg.Detour, HasPeers: a.peerBook.HasPeers, Refusal: cfg.Refusal, Members: a.members, Now: a.boot, Log: a.log,
 		Wakeups: cfg.Wakeups,
 	})
-	a.blobs = &blobs.Fetcher{Cache: &cfg.Blobs.cache, GetBlob: a.client.GetBlob, Refusal: cfg.Refusal, Log: a.log}
 	return nil
+}
+
+func openHealth(a *Agent) *nodehealth.Monitor {
+	cfg := nodehealth.Config{
+		Dir: a.cfg.Dir, Spec: a.cfg.Spec, Commands: a.cfg.Commands, Groups: a.cfg.Groups, Accelerators: a.cfg.Accelerators,
+		SharesGPUs: a.cfg.SharesGPUs, Fabric: a.cfg.Fabric, BootID: a.instance.GetBootId(),
+		LiveCookies: a.liveCookies, Attempts: a.unreapedAttempts, Changed: a.news.Notify, Log: a.log,
+	}
+	if keeper := a.cfg.Keeper; keeper != nil {
+		cfg.IsKeeper, cfg.GPUConditions = true, keeper.GPUConditions
+	}
+	return nodehealth.Open(cfg)
 }
 
 func loadIdentity(dir, declaredBoot string) (identity, error) {
@@ -172,7 +195,7 @@ func loadIdentity(dir, declaredBoot string) (identity, error) {
 	if err != nil {
 		return identity{}, err
 	}
-	instance, rebooted, err := loadInstance(filepath.Join(dir, "instance"), cmp.Or(declaredBoot, kernelBoot))
+	instance, rebooted, err := agentdir.LoadInstance(filepath.Join(dir, "instance"), cmp.Or(declaredBoot, kernelBoot))
 	return identity{instance: instance, rebooted: rebooted, kernelBoot: kernelBoot}, err
 }
 
@@ -183,39 +206,4 @@ func openJournal(dir string, log *slog.Logger) (*journal.Journal, error) {
 			"offset", damage.Offset, "bytes", damage.Bytes, "why", damage.Why)
 	}
 	return j, err
-}
-
-// lockDir excludes other agents from a directory until the returned file is given to flock.Release.
-func lockDir(dir string) (*os.File, error) {
-	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("lock the agent's directory: %w", err)
-	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		f.Close()
-		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, fmt.Errorf("%w %s; stop the other one, or choose another --dir", ErrDirInUse, dir)
-		}
-		return nil, fmt.Errorf("lock the agent's directory %s: %w", dir, err)
-	}
-	return f, nil
-}
-
-// Users pass through these directories to the agent's socket and their scripts. They must also be able to open the agent's
-// directory, as crun does when it mounts that read-only.
-const agentDirMode, stepsDirMode os.FileMode = 0o755, 0o711
-
-// openDir makes a directory with at least the permissions of mode.
-func openDir(dir string, mode os.FileMode) error {
-	if err := os.MkdirAll(dir, mode); err != nil {
-		return fmt.Errorf("make the agent's directory: %w", err)
-	}
-	info, err := os.Stat(dir)
-	if err == nil && info.Mode().Perm()&mode != mode {
-		err = os.Chmod(dir, info.Mode().Perm()|mode)
-	}
-	if err != nil {
-		return fmt.Errorf("let users through the agent's directory: %w", err)
-	}
-	return nil
 }

@@ -74,7 +74,7 @@ func stopping(t *testing.T, f *fake, n *town, dir string) *life {
 func (l *life) deadline() time.Duration {
 	l.a.mu.Lock()
 	defer l.a.mu.Unlock()
-	return l.a.lease.Deadline()
+	return l.a.lease.State().Deadline
 }
 
 func (l *life) runs(job uint32) bool {
@@ -94,7 +94,7 @@ func TestWorkGoesOnWhileOthersHaveNoLeaseEitherAndStopsWhenTheyHave(t *testing.T
 		t.Fatal("the work stopped itself, though no node has a lease")
 	}
 	l.a.mu.Lock()
-	if l.a.lease.IsValid() {
+	if l.a.lease.State().IsValid {
 		t.Error("the word of peers is no lease")
 	}
 	l.a.mu.Unlock()

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/muster-hpc/muster/node/internal/access"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -21,7 +22,7 @@ type Place struct {
 // directories are made if no step has made them before: they go with the attempt.
 func (a *Agent) Place(job, attempt uint32) (Place, bool, error) {
 	a.mu.Lock()
-	at := a.runningAttempt(job, attempt)
+	at := a.attempts.runningAttempt(job, attempt)
 	if at == nil {
 		a.mu.Unlock()
 		return Place{}, false, nil
@@ -29,17 +30,17 @@ func (a *Agent) Place(job, attempt uint32) (Place, bool, error) {
 	attempt, owner := at.record.GetFence().GetAttempt(), at.record.GetOwner()
 	a.mu.Unlock()
 
-	who, err := findAccount(owner)
+	who, err := access.FindAccount(owner)
 	if err != nil {
 		return Place{}, true, err
 	}
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.runningAttempt(job, attempt) == nil {
+	if a.attempts.runningAttempt(job, attempt) == nil {
 		return Place{}, false, nil
 	}
-	p := Place{Attempt: attempt, Owner: owner, UID: who.uid, GID: who.gid, Groups: who.groups, Mounts: map[string]string{}}
+	p := Place{Attempt: attempt, Owner: owner, UID: who.UID, GID: who.GID, Groups: who.Groups, Mounts: map[string]string{}}
 	if a.cfg.Private != nil {
 		// Under the lock: whoever reaps the attempt has marked it before, or comes later and removes them.
 		dirs, err := a.cfg.Private.Make(job, attempt)
@@ -49,16 +50,4 @@ func (a *Agent) Place(job, attempt uint32) (Place, bool, error) {
 		p.Mounts["/tmp"], p.Mounts["/dev/shm"] = dirs.Tmp, dirs.Shm
 	}
 	return p, true, nil
-}
-
-// runningAttempt returns a job's attempt if it runs here, else nil; number 0 means any. a.mu is held.
-func (a *Agent) runningAttempt(job, number uint32) *attempt {
-	for key, at := range a.attempts {
-		matches := key.job == job && (number == 0 || key.attempt == number)
-		over := at.ended || at.reaping || at.record.GetReaped()
-		if matches && !over && at.record.GetStartBootNs() != 0 {
-			return at
-		}
-	}
-	return nil
 }

@@ -3,11 +3,12 @@ package node
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
-	"github.com/muster-hpc/muster/node/health"
+	"github.com/muster-hpc/muster/node/internal/jobdirs"
+	"github.com/muster-hpc/muster/node/internal/outcome"
+	"github.com/muster-hpc/muster/node/workorder"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -15,26 +16,17 @@ import (
 // busyNow tells the checks for idle nodes whether there is work. a.mu is held.
 func (a *Agent) busyNow() {
 	busy := false
-	for _, at := range a.openAttempts() {
-		busy = busy || !at.record.GetReaped() && !a.ofEarlierBoot(at) && !a.settledAttempt(at)
+	for _, at := range a.attempts.open() {
+		busy = busy || at.mayRun() && !at.isSettled(a.journal)
 	}
-	a.health.site.Busy(busy)
-}
-
-// beforeJob runs what a site wants before the first step of an attempt.
-func (a *Agent) beforeJob(ctx context.Context, order *nodev1.DesiredAttempt) error {
-	err := a.runProlog(ctx, order)
-	if errors.Is(err, health.ErrRefused) {
-		return &prepareError{sentence: err.Error()}
-	}
-	return err
+	a.health.Site.Busy(busy)
 }
 
 // runProlog runs the prolog and the checks before a job. If they take a while, it tells the controllers, which then wait for them.
 func (a *Agent) runProlog(ctx context.Context, order *nodev1.DesiredAttempt) error {
 	count := func(change int) { a.changeAttempt(order, func(at *attempt) { at.slowPrologs += change }) }
 	slow := time.AfterFunc(progressDelay, func() { count(1) })
-	err := a.health.site.BeforeJob(ctx, order)
+	err := a.health.Site.BeforeJob(ctx, order)
 	if !slow.Stop() {
 		count(-1)
 	}
@@ -45,13 +37,13 @@ func (a *Agent) runProlog(ctx context.Context, order *nodev1.DesiredAttempt) err
 func (a *Agent) changeAttempt(order *nodev1.DesiredAttempt, change func(*attempt)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if at := a.attempts[keyOf(order.GetJob().GetId(), order.GetFence())]; at != nil {
+	if at := a.attempts.all[workorder.KeyOf(order)]; at != nil {
 		change(at)
 		a.announce()
 	}
 }
 
-// vet begins beforeJob on a node where no step begins with the job: a node that fails it is to be replaced before the script runs. The leader bounds the
+// vet begins the prolog on a node where no step begins with the job: a node that fails it is to be replaced before the script runs. The leader bounds the
 // time. a.mu is held.
 func (a *Agent) vet(ctx context.Context, at *attempt, order *nodev1.DesiredAttempt) {
 	if at.stopVetting != nil || order.GetWant() != nodev1.WorkState_WORK_STATE_PREPARED || len(order.GetSteps()) > 0 {
@@ -65,7 +57,7 @@ func (a *Agent) vet(ctx context.Context, at *attempt, order *nodev1.DesiredAttem
 		defer cancel()
 		err := a.runProlog(ctx, order)
 		if err == nil {
-			err = a.checkAttemptStorage(ctx, order)
+			err = a.dirs.CheckAttempt(ctx, order)
 		}
 		if err == nil {
 			a.mu.Lock()
@@ -94,7 +86,7 @@ func (a *Agent) afterJob(ctx context.Context, at *attempt, order *nodev1.Desired
 		if s.final == nil {
 			continue
 		}
-		for _, e := range s.exits() {
+		for _, e := range s.outcome().Exits() {
 			failed = failed || (e.GetCode() != 0 || e.GetSignal() != 0 || e.GetLaunchError() != "") && !e.GetEndedBySupervisor()
 		}
 	}
@@ -102,17 +94,17 @@ func (a *Agent) afterJob(ctx context.Context, at *attempt, order *nodev1.Desired
 	if goesOn || order.GetJob() == nil {
 		return true
 	}
-	over := a.health.site.AfterJob(ctx, order, failed)
+	over := a.health.Site.AfterJob(ctx, order, failed)
 	if order.GetWantsEvidence() {
-		a.health.readDevicesAfterFailure(ctx)
+		a.health.ReadDevicesAfterFailure(ctx)
 	}
-	a.health.gpus.JobEnded()
+	a.health.GPUs.JobEnded()
 	return over && ctx.Err() == nil
 }
 
 // unprepared reports that the node can't take part in an attempt, for a reason that is not a step's.
 func (a *Agent) unprepared(ctx context.Context, order *nodev1.DesiredAttempt, why error) {
 	a.append(ctx, &logv1.TaskReport{JobId: order.GetJob().GetId(), Fence: order.GetFence(),
-		Event: &logv1.TaskReport_PrepareFailed{PrepareFailed: &logv1.PrepareFailed{Sentence: clip(why.Error()), StorageFault: faultToReport(order, why)}}})
+		Event: &logv1.TaskReport_PrepareFailed{PrepareFailed: &logv1.PrepareFailed{Sentence: outcome.Clip(why.Error()), StorageFault: jobdirs.FaultOf(why)}}})
 	a.news.Notify()
 }

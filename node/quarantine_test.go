@@ -32,17 +32,22 @@ func TestStuckProcessesHoldTheirAttemptUntilTheirDevicesAreQuarantined(t *testin
 	asleep.State, running.State = "D", "R"
 	order := &nodev1.DesiredAttempt{Job: &apiv1.Job{Id: 5}, Fence: &apiv1.Fence{Attempt: 1}, GpuMask: []uint64{6},
 		Steps: []*nodev1.DesiredStep{{Step: &apiv1.Step{Id: 0}}}}
-	s := newStep(keyOf(5, order.Fence), &nodev1.StepRecord{Order: order}, t.TempDir())
+	renew := func() {
+		request := new(nodev1.SyncRequest)
+		a.lease.AddTo(request)
+		a.lease.ApplyGrant("c1", &nodev1.Grant{Sequence: request.Sequence, LeaseMs: 1000})
+	}
+	s := a.newStep(&nodev1.StepRecord{Order: order}, t.TempDir(), false)
 	at := &attempt{record: &nodev1.AttemptRecord{JobId: 5, Fence: order.Fence}, steps: map[uint32]*step{0: s}}
 	if a.quarantine(at, nil) || a.quarantine(at, []cgroup.Process{asleep, running}) || at.noted != 0 {
 		t.Error("what may still end was given up")
 	}
-	a.lease.ApplyGrant(&nodev1.Grant{Sequence: a.lease.BeginSync(), LeaseMs: 1000})
+	renew()
 	if a.quarantine(at, []cgroup.Process{asleep}) {
 		t.Error("the controllers cannot know of it yet")
 	}
-	a.health.selfCheck.Check()
-	found, _ := a.health.conditions.Of(conditions.OwnerAgent)
+	a.health.SelfCheck.Check()
+	found, _ := a.health.Conditions.Of(conditions.OwnerAgent)
 	i := slices.IndexFunc(found, func(c *apiv1.Condition) bool { return c.GetCode() == "TASK_STUCK" })
 	if i < 0 || strings.Count(found[i].GetReason(), "waits in the kernel") != 1 {
 		t.Fatalf("the conditions do not name one process: %v", found)
@@ -55,7 +60,7 @@ func TestStuckProcessesHoldTheirAttemptUntilTheirDevicesAreQuarantined(t *testin
 	if a.quarantine(at, []cgroup.Process{asleep}) {
 		t.Error("no Sync was granted since")
 	}
-	a.lease.ApplyGrant(&nodev1.Grant{Sequence: a.lease.BeginSync(), LeaseMs: 1000})
+	renew()
 	if !a.quarantine(at, []cgroup.Process{asleep}) {
 		t.Error("the controllers know, and the rest of the attempt is held")
 	}

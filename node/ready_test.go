@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/reconcile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -32,7 +33,7 @@ func TestAnAttemptOfWhichAStepIsMissingIsNotPrepared(t *testing.T) {
 	if got := at.state(with()); got != prepared {
 		t.Errorf("a node without steps says %v", got)
 	}
-	at.steps[0] = &step{id: 0, phase: PhasePrepared}
+	at.steps[0] = &step{id: 0, phase: reconcile.PhasePrepared}
 	if got := at.state(with(0)); got != prepared {
 		t.Errorf("with its step prepared it says %v", got)
 	}

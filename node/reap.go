@@ -2,15 +2,16 @@ package node
 
 import (
 	"context"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
+	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/host/wake"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // reap makes sure that nothing of an attempt is left, and reports it. Steps that were followed to their end have left
@@ -32,13 +33,13 @@ func (a *Agent) reap(ctx context.Context, at *attempt, order *nodev1.DesiredAtte
 			}
 			a.log.Error("leftovers of an attempt cannot be killed; it is not reported as reaped, and tried again",
 				"job", at.record.GetJobId(), "err", err)
-			if !wake.Sleep(ctx, attachRetry) {
+			if !wake.Sleep(ctx, retryPause) {
 				return
 			}
 		}
 	}
 	a.mu.Lock()
-	event := at.describe(order, a.control.settings)
+	event := a.describe(at, order)
 	a.mu.Unlock()
 	a.hooks.BeforeCleanup(ctx, event)
 	if !a.reapCgroups(ctx, at) {
@@ -63,7 +64,7 @@ func (a *Agent) unknownCookies(at *attempt, order *nodev1.DesiredAttempt) []stri
 		}
 		one := proto.Clone(order).(*nodev1.DesiredAttempt)
 		one.Steps = []*nodev1.DesiredStep{want}
-		cookies = append(cookies, a.records.cookie(one))
+		cookies = append(cookies, a.records.Cookie(one))
 	}
 	return cookies
 }
@@ -73,12 +74,9 @@ func (a *Agent) reportReaped(ctx context.Context, at *attempt, order *nodev1.Des
 	if ctx.Err() != nil {
 		return
 	}
-	reaped := &logv1.AttemptReaped{}
-	if order.GetFeatureLevel() >= gpuUsageLevel {
-		a.mu.Lock()
-		reaped.GpuUsage = proto.CloneOf(at.record.GetGpuUsage())
-		a.mu.Unlock()
-	}
+	a.mu.Lock()
+	reaped := &logv1.AttemptReaped{GpuUsage: proto.CloneOf(at.record.GetGpuUsage())}
+	a.mu.Unlock()
 	id, ok := a.append(ctx, &logv1.TaskReport{
 		JobId: at.record.GetJobId(), Fence: at.record.GetFence(),
 		Event: &logv1.TaskReport_AttemptReaped{AttemptReaped: reaped},
@@ -92,8 +90,22 @@ func (a *Agent) reportReaped(ctx context.Context, at *attempt, order *nodev1.Des
 	at.report, at.reaping, at.ended = id, false, true
 	at.record.Reaped, at.record.ReapedTime = true, timestamppb.Now()
 	at.record.Acknowledged = !a.journal.IsWaiting(id) // the controllers may have been faster
-	a.reopenAttempt(at)
-	a.hooks.Forgotten(at.describe(order, a.control.settings))
-	a.records.saveAttempt(at)
+	a.attempts.reopen(at)
+	a.hooks.Forgotten(a.describe(at, order))
+	a.records.SaveAttempt(at.record)
 	a.announce()
+}
+
+// scanAndCheck runs the AfterCleanup hooks, which scan for checkpoints, and the site's programs. After a failure the
+// restart waits for both, so they run at the same time. It returns false if the agent ends.
+func (a *Agent) scanAndCheck(ctx context.Context, at *attempt, order *nodev1.DesiredAttempt, event hook.Attempt) bool {
+	var scan sync.WaitGroup
+	scan.Go(func() { a.hooks.AfterCleanup(ctx, event) })
+	mayUnmountStorage := event.Settings.GetEpilog() != ""
+	if mayUnmountStorage || !order.GetWantsEvidence() {
+		scan.Wait()
+	}
+	isChecked := ctx.Err() == nil && a.afterJob(ctx, at, order)
+	scan.Wait()
+	return isChecked && ctx.Err() == nil
 }

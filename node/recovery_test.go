@@ -196,16 +196,6 @@ func TestTheLastWordsAreThoseOfThisAttempt(t *testing.T) {
 	}
 }
 
-func TestLastWordsAreShortValidAndWhole(t *testing.T) {
-	long := strings.Repeat("x", 1000) + "\nthe reason\x1b[31m\xff is ünknown\n\n"
-	if got := lastWords([]byte(long)[len(long)-maxLastWords:]); got != "the reason[31m is ünknown" {
-		t.Errorf("%q", got)
-	}
-	if got := lastWords([]byte(strings.Repeat("y", maxLastWords))); len(got) != maxLastWords {
-		t.Errorf("a long line is cut to %d bytes", len(got))
-	}
-}
-
 func TestANoticeReachesTheJobInEveryWay(t *testing.T) {
 	f, work := newFake(t), t.TempDir()
 	l := f.begin(filepath.Join(t.TempDir(), "agent"), nil)
@@ -244,7 +234,7 @@ func TestANoticeReachesTheJobInEveryWay(t *testing.T) {
 	f.want(3, ended)
 	f.eventually("reaped", func() bool { return f.reaped(3) })
 	waitFor(t, func() bool { // the report may be read before the agent goes on
-		_, err := os.Stat(l.a.records.noticeFile(3, 1))
+		_, err := os.Stat(l.a.records.NoticeFile(3, 1))
 		return errors.Is(err, os.ErrNotExist)
 	})
 }
@@ -276,14 +266,5 @@ func TestTheChecksAfterAFailureRunOnceEachTimeTheyAreWanted(t *testing.T) {
 	}
 	if got := read(t, filepath.Join(dir, "runs")); got != "on_failure\non_failure\n" {
 		t.Errorf("the check ran as %q", got)
-	}
-}
-
-func TestTheLineBetweenAttemptsNamesNoUnknownStep(t *testing.T) {
-	for _, isFound := range []bool{false, true} {
-		line := beginsAgain(&nodev1.DesiredAttempt{Resume: &apiv1.ResumePoint{Path: "/last.pt", Found: isFound}})
-		if !strings.HasSuffix(line, " /last.pt") {
-			t.Error(line)
-		}
 	}
 }

@@ -6,12 +6,12 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/internal/agentdir"
 	"github.com/muster-hpc/muster/node/internal/retention"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -105,7 +105,7 @@ func TestAfterARestoreANodeReportsAJobThatItHasForgottenAndDoesNotRunItAgain(t *
 	r.update(func() { r.desired = nil })
 	waitFor(t, func() bool {
 		l.setRetention(retention.Limits{}).Trigger()
-		records, _ := os.ReadDir(attemptsDir(dir))
+		records, _ := os.ReadDir(agentdir.AttemptsDir(dir))
 		return len(records) == 0
 	})
 	if err := l.end(); err != nil {
@@ -121,7 +121,7 @@ func TestAfterARestoreANodeReportsAJobThatItHasForgottenAndDoesNotRunItAgain(t *
 		t.Fatalf("the inventory is %v", inventory)
 	}
 	l.a.reconcile(t.Context())
-	if records, _ := os.ReadDir(attemptsDir(dir)); len(records) > 0 || read(t, filepath.Join(work, "runs")) != "run\n" {
+	if records, _ := os.ReadDir(agentdir.AttemptsDir(dir)); len(records) > 0 || read(t, filepath.Join(work, "runs")) != "run\n" {
 		t.Fatal("the node has taken up the job again")
 	}
 }
@@ -148,10 +148,10 @@ func TestUnknownWorkRunsOnAndIsReportedUntilTheWaitForAdoptionIsOver(t *testing.
 		return r.reaped(60) || (len(r.inventory.GetLive()) == 1 && r.inventory.KnownSince == nil)
 	})
 	l.a.mu.Lock()
-	kept := len(l.a.restore.kept)
-	l.a.restore.deadline = time.Now()
+	kept, _ := l.a.health.Conditions.Of("adoption")
+	l.a.restore.AdoptionWait = 0
 	l.a.mu.Unlock()
-	if kept != 1 {
+	if len(kept) != 1 {
 		t.Fatal("the job was ended when the restore was settled")
 	}
 	l.a.work.Notify()

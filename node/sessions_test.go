@@ -185,7 +185,7 @@ func TestSessionsEndEvenIfATaskIsUnkillable(t *testing.T) {
 	f.eventually("ended", func() bool { return f.ended(8, environ.BatchStep) != nil })
 	stuck, _ := cgroup.Look(task.pid)
 	l.a.mu.Lock()
-	l.a.runningAttempt(8, 1).steps[environ.BatchStep].final = &supervisorv1.StepState{Stuck: run.StuckProcesses([]cgroup.Process{stuck})}
+	l.a.attempts.runningAttempt(8, 1).steps[environ.BatchStep].final = &supervisorv1.StepState{Stuck: run.StuckProcesses([]cgroup.Process{stuck})}
 	l.a.mu.Unlock()
 	f.want(8, ended)
 	waitFor(t, s.isDead)

@@ -10,11 +10,13 @@ import (
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/retention"
+	"github.com/muster-hpc/muster/node/journal"
+	"github.com/muster-hpc/muster/node/workorder"
 )
 
 // finishedItem is a finished attempt with all its steps, or one finished step of a live attempt.
 type finishedItem struct {
-	key     attemptKey
+	key     workorder.Key
 	attempt *attempt
 	step    *step // nil for the whole attempt
 	age     time.Duration
@@ -22,7 +24,7 @@ type finishedItem struct {
 
 // sweepIfDue forgets the finished items that exceed the retention limits, and removes their files in the background. a.mu is held.
 func (a *Agent) sweepIfDue() {
-	if !a.retention.IsDue(a.countItems()) {
+	if !a.retention.IsDue(a.attempts.countItems()) {
 		return
 	}
 	finished := a.listFinished()
@@ -31,44 +33,42 @@ func (a *Agent) sweepIfDue() {
 		sizes[i] = retention.Item{Age: item.age, Bytes: item.diskUsage()}
 	}
 	expired := finished[:a.retention.Excess(sizes)]
-	a.logForgotten(expired)
+	var keys []workorder.Key
 	for _, item := range expired {
-		a.forget(item)
+		if item.step == nil {
+			keys = append(keys, item.key)
+		}
 	}
-	a.retention.Swept(a.countItems())
+	a.restore.LogForgotten(keys, a.control.seen)
+	var dirs []string
+	for _, item := range expired {
+		dirs = append(dirs, a.forget(item)...)
+	}
+	a.retention.Swept(a.attempts.countItems())
 	if len(expired) > 0 {
 		highestJob := a.highest
-		a.wg.Go(func() { a.records.remove(expired, highestJob) })
+		a.wg.Go(func() { a.records.Remove(dirs, keys, highestJob) })
 	}
-}
-
-// countItems counts the known steps; an attempt without steps counts as one. a.mu is held.
-func (a *Agent) countItems() int {
-	count := 0
-	for _, at := range a.attempts {
-		count += max(1, len(at.steps))
-	}
-	return count
 }
 
 // listFinished returns what has ended, is acknowledged and is named by no order, oldest first. a.mu is held.
 func (a *Agent) listFinished() []finishedItem {
 	type stepKey struct {
-		attemptKey
+		workorder.Key
 		step uint32
 	}
-	orderedAttempts := make(map[attemptKey]bool, len(a.control.desired))
+	orderedAttempts := make(map[workorder.Key]bool, len(a.control.desired))
 	orderedSteps := make(map[stepKey]bool)
 	for _, order := range a.control.desired {
-		key := keyOf(order.GetJob().GetId(), order.GetFence())
+		key := workorder.KeyOf(order)
 		orderedAttempts[key] = true
 		for _, want := range order.GetSteps() {
 			orderedSteps[stepKey{key, want.GetStep().GetId()}] = true
 		}
 	}
 	var finished []finishedItem
-	for key, at := range a.attempts {
-		if !orderedAttempts[key] && a.settledAttempt(at) {
+	for key, at := range a.attempts.all {
+		if !orderedAttempts[key] && at.isSettled(a.journal) {
 			finished = append(finished, finishedItem{key: key, attempt: at, age: a.sinceOver(at)})
 			continue
 		}
@@ -80,32 +80,27 @@ func (a *Agent) listFinished() []finishedItem {
 		}
 	}
 	slices.SortFunc(finished, func(x, y finishedItem) int {
-		return cmp.Or(cmp.Compare(y.age, x.age), cmp.Compare(x.key.job, y.key.job), cmp.Compare(x.key.attempt, y.key.attempt))
+		return cmp.Or(cmp.Compare(y.age, x.age), cmp.Compare(x.key.Job, y.key.Job), cmp.Compare(x.key.Attempt, y.key.Attempt))
 	})
 	return finished
 }
 
-// settledAttempt reports whether nothing of the attempt runs and nothing waits to be reported. a.mu is held.
-func (a *Agent) settledAttempt(at *attempt) bool {
+// isSettled reports whether nothing of the attempt runs and nothing waits to be reported. Agent.mu is held.
+func (at *attempt) isSettled(reports *journal.Journal) bool {
 	if at.reaping || at.record.GetReaped() && !at.record.GetAcknowledged() {
 		return false
 	}
 	for _, s := range at.steps {
-		if !s.phase.over() || !s.reported || a.journal.IsWaiting(s.report) {
+		if !s.phase.IsOver() || !s.reported || reports.IsWaiting(s.report) {
 			return false
 		}
 	}
-	return at.record.GetReaped() || len(at.steps) > 0 || a.ofEarlierBoot(at)
-}
-
-// ofEarlierBoot reports whether an attempt ended with the machine. Nobody orders its end: the new boot accounts for it.
-func (a *Agent) ofEarlierBoot(at *attempt) bool {
-	return at.record.GetBootId() != a.instance.GetBootId()
+	return at.record.GetReaped() || len(at.steps) > 0 || at.isOfEarlierBoot
 }
 
 // settledStep reports the same of a step. One that was settled before this life of the agent counts from now. a.mu is held.
 func (a *Agent) settledStep(s *step) bool {
-	if !s.phase.over() || !s.reported || a.journal.IsWaiting(s.report) {
+	if !s.phase.IsOver() || !s.reported || a.journal.IsWaiting(s.report) {
 		return false
 	}
 	if s.settled == 0 {
@@ -119,36 +114,29 @@ func (a *Agent) settledStep(s *step) bool {
 func (a *Agent) sinceOver(at *attempt) time.Duration {
 	if at.record.GetReapedTime() == nil {
 		at.record.ReapedTime = timestamppb.Now()
-		a.records.saveAttempt(at)
+		a.records.SaveAttempt(at.record)
 	}
-	return age(at.record.GetReapedTime().AsTime())
+	return max(0, time.Since(at.record.GetReapedTime().AsTime()))
 }
 
-// forget drops an item from memory. a.mu is held.
-func (a *Agent) forget(item finishedItem) {
-	a.disownSharedDirs(item)
+// forget drops an item from memory, and returns the directories to remove. a.mu is held.
+func (a *Agent) forget(item finishedItem) (dirs []string) {
+	a.attempts.disownSharedDirs(item)
+	for _, s := range item.steps() {
+		if s.dir != "" {
+			dirs = append(dirs, s.dir)
+		}
+	}
 	if item.step != nil {
 		delete(item.attempt.steps, item.step.id)
-		return
+		return dirs
 	}
-	a.highest = max(a.highest, item.key.job)
-	a.removeAttempt(item.key)
-}
-
-// disownSharedDirs keeps a sweep from removing step directories that a later incarnation or placement has taken over: their names
-// have only job, attempt and step. a.mu is held.
-func (a *Agent) disownSharedDirs(item finishedItem) {
-	for key, other := range a.attempts {
-		sameNames := key.job == item.key.job && key.attempt == item.key.attempt
-		if !sameNames || CompareFences(other.record.GetFence(), item.attempt.record.GetFence()) <= 0 {
-			continue
-		}
-		for _, s := range item.steps() {
-			if other.steps[s.id] != nil {
-				s.dir = ""
-			}
-		}
+	a.highest = max(a.highest, item.key.Job)
+	a.dirs.Forget(item.key)
+	if a.attempts.remove(item.key) {
+		a.traces.Remove(item.key.Job)
 	}
+	return dirs
 }
 
 func (item finishedItem) steps() []*step {

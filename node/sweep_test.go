@@ -101,8 +101,8 @@ func (l *life) setRetention(limits retention.Limits) *retention.Policy {
 }
 
 func TestAnAllocationOfAnEarlierBootIsOver(t *testing.T) {
-	a := new(Agent)
-	if !a.settledAttempt(&attempt{record: &nodev1.AttemptRecord{BootId: "before"}}) || a.settledAttempt(&attempt{record: &nodev1.AttemptRecord{}}) {
+	a := &Agent{attempts: newAttemptTable()}
+	if !a.addAttempt(&nodev1.AttemptRecord{BootId: "before"}).isSettled(nil) || a.addAttempt(&nodev1.AttemptRecord{}).isSettled(nil) {
 		t.Error("an attempt without steps is over with its boot, and not before")
 	}
 }

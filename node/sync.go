@@ -5,9 +5,12 @@ import (
 	"context"
 	"time"
 
+	"github.com/muster-hpc/muster/node/hardware"
 	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/membership"
+	"github.com/muster-hpc/muster/node/internal/restore"
 	"github.com/muster-hpc/muster/node/lease"
+	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -30,14 +33,29 @@ type control struct {
 	// rejoin is set when the node must join again. joins counts the admissions.
 	rejoin bool
 	joins  int
-	// joinLevel is the feature level at the last admission, and level the present one.
-	joinLevel, level uint32
-	// withdrawn is set from a reboot order or the node's removal until the next admission.
-	withdrawn bool
+	// level is the cluster's feature level; 0 before the join.
+	level uint32
 }
 
 func (c *control) leaseLength() time.Duration {
 	return cmp.Or(time.Duration(c.settings.GetLeaseMs())*time.Millisecond, defaultLease)
+}
+
+// wanted is what the controllers want of a step; UNSPECIFIED if they do not speak of it.
+func (c *control) wanted(s *step) nodev1.WorkState {
+	for _, want := range workorder.Find(c.desired, s.key).GetSteps() {
+		if want.GetStep().GetId() == s.id {
+			return want.GetWant()
+		}
+	}
+	return nodev1.WorkState_WORK_STATE_UNSPECIFIED
+}
+
+// desired returns the present orders, which must not be changed.
+func (a *Agent) desired() []*nodev1.DesiredAttempt {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.control.desired
 }
 
 // sentSync is what the response to a Sync is interpreted against.
@@ -55,54 +73,46 @@ func (a *Agent) runSync(ctx context.Context) error {
 		News: a.news, NewSync: a.newSync, RejoinIfAsked: a.rejoinIfAsked,
 		NewsExpectedFor: a.newsExpectedFor, Progress: a.reconciled, OutageEnded: a.outageEnded,
 		Failed: func(address string) {
-			a.mu.Lock()
-			defer a.mu.Unlock()
 			a.lease.NoteFailure(address)
-			a.observer().SyncFailed()
+			a.cfg.Observer.SyncFailed()
 		},
 	})
 }
 
 // newSync takes one consistent snapshot of the node for the controller at an address.
 func (a *Agent) newSync(address string) contact.Sync {
-	load := sampleLoad()
+	load := hardware.SampleLoad()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	c := &a.control
 	req := &nodev1.SyncRequest{
-		Node:      c.number,
-		Instance:  a.instance,
-		Epoch:     c.epoch,
-		Sequence:  a.lease.BeginSync(),
-		LastGrant: a.lease.LastGrant(),
-		HoldMs:    uint32(a.holdTime() / time.Millisecond),
-		Seen:      c.seen,
-		Holds:     c.holds,
-		Position:  a.members.PositionFor(address),
-		Actual:    a.actual(),
-		Reports:   a.journal.Waiting(maxReports),
-		Findings:  a.prober.Findings(),
-		PeerBook:  a.peerBook.Peers().GetVersion(),
-		Load:      load,
+		Node:     c.number,
+		Instance: a.instance,
+		Epoch:    c.epoch,
+		HoldMs:   uint32(a.holdTime() / time.Millisecond),
+		Seen:     c.seen,
+		Holds:    c.holds,
+		Position: a.members.PositionFor(address),
+		Actual:   a.actual(),
+		Reports:  a.journal.Waiting(maxReports),
+		Findings: a.prober.Findings(),
+		PeerBook: a.peerBook.Peers().GetVersion(),
+		Load:     load,
 	}
-	req.Inventory = a.inventoryIfDue()
+	a.lease.AddTo(req)
+	req.Inventory = a.restore.InventoryIfDue(c.level)
 	req.Activities = a.activities()
-	if a.control.joinLevel >= containersLevel {
-		req.ImageJobs = append(a.containers.ImageJobs(), a.compiled.IdleJobs(a.hasUnreapedAttempt)...)
-	}
-	req.LocalDirJobs = a.checkpoints.Local().IdleJobs(a.hasUnreapedAttempt)
-	a.health.addTo(req)
-	req.HostAccess = a.hostAccess.version()
-	if a.usesWitnesses() {
-		req.Witnesses = a.extender.Report()
-	}
+	req.ImageJobs = append(a.containers.ImageJobs(), a.compiled.IdleJobs(a.attempts.hasUnreapedAttempt)...)
+	req.LocalDirJobs = a.checkpoints.Local().IdleJobs(a.attempts.hasUnreapedAttempt)
+	a.health.AddTo(req)
+	req.HostAccess = a.hosts.Version()
 	sent := sentSync{address: address, joins: c.joins}
 	if n := len(req.Reports); n > 0 {
 		sent.lastReport = req.Reports[n-1].GetJournalId()
 	}
 	apply := func(res *nodev1.SyncResponse) bool { return a.applySync(sent, res) }
-	next := contact.Sync{Request: req, LeaseLeft: a.lease.Remaining(), Apply: apply}
-	if req.Witnesses != nil && a.extender.HasWitnesses() {
+	next := contact.Sync{Request: req, LeaseLeft: a.lease.State().Remaining, Apply: apply}
+	if req.Witnesses != nil && a.lease.HasWitnesses() {
 		next.Pace = contact.PaceFor(c.leaseLength(), a.peerBook.Peers().GetNodes())
 	}
 	return next
@@ -111,7 +121,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 // holdTime is how long a controller may hold a Sync. a.mu is held.
 func (a *Agent) holdTime() time.Duration {
 	window := time.Duration(a.control.settings.GetFenceWindowMs()) * time.Millisecond
-	return lease.HoldTime(a.control.leaseLength(), window, a.hasStep((*step).selfFencesAtOnce))
+	return lease.HoldTime(a.control.leaseLength(), window, a.attempts.hasStep((*step).selfFencesAtOnce))
 }
 
 // applySync applies the response to any Sync, in any order, and reports whether it had nothing new. An acknowledgement counts only
@@ -127,16 +137,14 @@ func (a *Agent) applySync(sent sentSync, res *nodev1.SyncResponse) (idle bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	c := &a.control
-	a.applyGrant(sent.address, res.GetGrant())
+	if previous, isRenewed := a.lease.ApplyGrant(sent.address, res.GetGrant()); isRenewed {
+		a.pushDeadline(previous)
+	}
 	if res.GetRejoin() {
 		if sent.joins == c.joins { // otherwise the node has joined since the request
 			c.rejoin = true
 		}
 		return false
-	}
-	level := res.GetFeatureLevel()
-	if specWasCut(a.cfg.Spec, c.joinLevel, level) {
-		c.rejoin = true
 	}
 	a.applyClusterState(sent.address, res)
 	newOrders := a.applyOrders(res)
@@ -152,11 +160,11 @@ func (a *Agent) applyClusterState(address string, res *nodev1.SyncResponse) {
 	c := &a.control
 	if res.GetSettings() != nil {
 		c.settings = res.GetSettings()
-		a.observer().SettingsChanged(c.settings)
-		a.health.site.Configure(c.settings, c.cluster)
+		a.cfg.Observer.SettingsChanged(c.settings)
+		a.health.Site.Configure(c.settings, c.cluster)
 	}
 	book := res.GetPeerBook()
-	if res.GetGrant().GetSequence() != a.lease.LastGrant() {
+	if res.GetGrant().GetSequence() != a.lease.State().LastGrant {
 		book = nil // the book of the newest grant counts: it omits the nodes that have gone down since
 	}
 	a.peerBook.Update(book, res.GetSettings())
@@ -164,9 +172,9 @@ func (a *Agent) applyClusterState(address string, res *nodev1.SyncResponse) {
 		a.members.SetAddresses(res.GetMembers())
 		return
 	}
-	a.health.selfCheck.ObserveClock(res.GetControllerTime().AsTime(), time.Now())
+	a.health.SelfCheck.ObserveClock(res.GetControllerTime().AsTime(), time.Now())
 	a.prober.SetQuestions(res.GetQuestions())
-	a.noteIncarnation(a.members.Apply(membership.Response{
+	a.notePosition(a.members.Apply(membership.Response{
 		Address: address, ClusterName: c.cluster, Position: res.GetPosition(), Members: res.GetMembers(),
 	}))
 }
@@ -178,30 +186,34 @@ func (a *Agent) applyOrders(res *nodev1.SyncResponse) (changed bool) {
 		return false
 	}
 	c.seen = revision
-	a.hostAccess.update(res.GetHostAccess(), res.GetControllerTime().AsTime())
+	a.hosts.Update(res.GetHostAccess(), res.GetControllerTime().AsTime())
 	a.containers.ReleaseImages(res.GetEndedImageJobs())
 	a.releaseCompileCaches(res.GetEndedImageJobs())
 	a.releaseLocalDirs(res.GetReleasedJobs())
 	if !wasOvertaken(res) {
-		a.followRestore(res.GetRestore(), res.GetPosition())
-		a.health.retest.SetWanted(res.GetTestWanted())
-		a.health.repairs.Order(res.GetRepair())
+		a.restore.Follow(res.GetRestore(), res.GetPosition())
+		a.health.Retest.SetWanted(res.GetTestWanted())
+		a.health.Repairs.Order(res.GetRepair())
 		c.level = res.GetFeatureLevel()
-		a.applyWitnesses(res)
-		if !a.isKeeper() { // the agent must see for itself that a drain has ended
-			a.health.gpus.ObserveDrain(res.GetDrainedByOperator(), res.GetResumes())
+		a.lease.SetWitnesses(res.GetWitnesses())
+		if !a.cfg.isKeeper() { // the agent must see for itself that a drain has ended
+			a.health.GPUs.ObserveDrain(res.GetDrainedByOperator(), res.GetResumes())
 		}
 	}
 	if !res.GetUnchanged() {
 		c.desired, c.holds = res.GetDesired(), revision
 		c.hasNewOrders = true
-		a.rememberForRestore(c.desired)
+		for _, order := range c.desired {
+			if at := a.attempts.all[workorder.KeyOf(order)]; at != nil && restore.Remember(at.record, order) {
+				a.records.SaveAttempt(at.record)
+			}
+		}
 		if c.desiredChanged != nil {
 			close(c.desiredChanged)
 			c.desiredChanged = nil
 		}
-		a.observer().OrdersChanged(c.desired)
-		a.extender.WorkChanged()
+		a.cfg.Observer.OrdersChanged(c.desired)
+		a.lease.WorkChanged()
 	}
 	a.work.Notify() // also when unchanged: a report may be due again
 	return !res.GetUnchanged()
@@ -223,14 +235,14 @@ func (a *Agent) acknowledge(id uint64) bool {
 	defer a.mu.Unlock()
 	now := a.boot()
 	for _, report := range dropped {
-		at := a.attempts[keyOf(report.GetJobId(), report.GetFence())]
+		at := a.attempts.all[workorder.NewKey(report.GetJobId(), report.GetFence())]
 		if at == nil {
 			continue
 		}
 		switch {
 		case report.GetAttemptReaped() != nil:
 			at.settled, at.record.Acknowledged = now, true
-			a.records.saveAttempt(at)
+			a.records.SaveAttempt(at.record)
 		case report.GetStepEnded() != nil:
 			at.settle(report.GetStepEnded().GetStepId(), now)
 			if report.GetStepEnded().GetDeadline() {

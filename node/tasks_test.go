@@ -10,13 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/node/workorder"
 	"github.com/muster-hpc/muster/ops/host/wake/waketest"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
-
-	"github.com/muster-hpc/muster/node/environ"
-	"github.com/muster-hpc/muster/node/run"
 )
 
 // parallel adds a job whose step 0 has these ranks here.
@@ -154,7 +153,7 @@ func TestTheSignalBeforeTheLimitFindsItsStepAlsoAfterARestartAndAChange(t *testi
 	l = f.begin(dir, nil)
 	f.eventually("adopted", func() bool { return f.state(35, environ.BatchStep) == running })
 	l.a.mu.Lock()
-	start := l.a.attempts[keyOf(35, f.desired[0].Fence)].record.GetStartBootNs()
+	start := l.a.attempts.all[workorder.NewKey(35, f.desired[0].Fence)].record.GetStartBootNs()
 	l.a.mu.Unlock()
 	limit := uint32((time.Duration(run.BootNow()-start))/time.Second) + 63 // due in two to three seconds
 	f.update(func() { f.desired[0].TimeLimitS = limit })
@@ -171,41 +170,6 @@ func TestTheSignalBeforeTheLimitFindsItsStepAlsoAfterARestartAndAChange(t *testi
 	f.finish(35)
 	if got := read(t, filepath.Join(work, "signals")); strings.Count(got, "usr1") != 1 {
 		t.Errorf("signals %q", got)
-	}
-}
-
-func TestWhichStepsAreWarned(t *testing.T) {
-	jobs, steps := &apiv1.WarnSignal{Signal: 10, LeadS: 60}, &apiv1.WarnSignal{Signal: 12, LeadS: 5}
-	shell := &apiv1.WarnSignal{Signal: 10, LeadS: 60, BatchOnly: true}
-	for _, c := range []struct {
-		name      string
-		job, step *apiv1.WarnSignal
-		id        uint32
-		limit     uint32
-		own       uint32
-		want      []supervisorv1.Warning
-	}{
-		{"the script, for steps", jobs, nil, environ.BatchStep, 100, 0, nil},
-		{"the script, for it", shell, nil, environ.BatchStep, 100, 0, []supervisorv1.Warning{{Number: 1, Signal: 10, AfterMs: 40_000}}},
-		{"a step, for the script", shell, nil, 0, 100, 0, nil},
-		{"a step, by the job's limit", jobs, nil, 0, 100, 30, []supervisorv1.Warning{{Number: 1, Signal: 10, AfterMs: 40_000, Tree: true}}},
-		{"a step, by its own", nil, steps, 0, 100, 30, []supervisorv1.Warning{{Number: 2, Signal: 12, AfterMs: 25_000, Tree: true}}},
-		{"a step, by both", jobs, steps, 0, 100, 0, []supervisorv1.Warning{{Number: 1, Signal: 10, AfterMs: 40_000, Tree: true}, {Number: 2, Signal: 12, AfterMs: 95_000, Tree: true}}},
-		{"a limit shorter than the lead", jobs, nil, 0, 10, 0, []supervisorv1.Warning{{Number: 1, Signal: 10, AfterMs: 1, Tree: true}}},
-		{"no limit", jobs, steps, 0, environ.Unlimited, 0, nil},
-	} {
-		order := &nodev1.DesiredAttempt{TimeLimitS: c.limit, Job: &apiv1.Job{Id: 1, Spec: &apiv1.JobSpec{WarnSignal: c.job}}, Fence: &apiv1.Fence{},
-			Steps: []*nodev1.DesiredStep{{Step: &apiv1.Step{Id: c.id, Spec: &apiv1.StepSpec{WarnSignal: c.step, TimeLimitS: c.own}}}}}
-		a := &Agent{}
-		_, got := a.timing(newStep(attemptKey{}, &nodev1.StepRecord{Order: order}, ""))
-		ok := len(got) == len(c.want)
-		for i := range min(len(got), len(c.want)) {
-			w := &c.want[i]
-			ok = ok && got[i].Number == w.Number && got[i].Signal == w.Signal && got[i].AfterMs == w.AfterMs && got[i].Tree == w.Tree
-		}
-		if !ok {
-			t.Errorf("%s: %v", c.name, got)
-		}
 	}
 }
 

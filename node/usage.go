@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"slices"
 
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
 	"github.com/muster-hpc/muster/node/internal/usage"
+	"github.com/muster-hpc/muster/node/reconcile"
 	"github.com/muster-hpc/muster/node/run/cgroup"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // Usage returns what the tasks of a job's running steps use on this node, by step and rank; a nil step means all steps. counted
@@ -25,13 +25,13 @@ func (a *Agent) runningSteps(job uint32, only *uint32) []usage.Step {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var steps []usage.Step
-	for key, at := range a.attempts {
-		if key.job != job {
+	for key, at := range a.attempts.all {
+		if key.Job != job {
 			continue
 		}
 		for id, s := range at.steps {
 			selected := only == nil || *only == id
-			if !selected || s.phase != PhaseRunning {
+			if !selected || s.phase != reconcile.PhaseRunning {
 				continue
 			}
 			order := s.record.GetOrder()
@@ -40,7 +40,7 @@ func (a *Agent) runningSteps(job uint32, only *uint32) []usage.Step {
 				State: s.observed,
 			}
 			if a.cfg.Groups != nil {
-				found.Cgroup = a.cfg.Groups.Find(cgroup.Name{Job: key.job, Attempt: key.attempt, Step: id, IsStep: true})
+				found.Cgroup = a.cfg.Groups.Find(cgroup.Name{Job: key.Job, Attempt: key.Attempt, Step: id, IsStep: true})
 			}
 			steps = append(steps, found)
 		}
@@ -54,9 +54,9 @@ func (a *Agent) liveCookies() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var cookies []string
-	for _, at := range a.attempts {
+	for _, at := range a.attempts.all {
 		for _, s := range at.steps {
-			if !s.phase.over() {
+			if !s.phase.IsOver() {
 				cookies = append(cookies, s.record.GetCookie())
 			}
 		}

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/node/internal/prepare"
+	"github.com/muster-hpc/muster/node/reconcile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
@@ -32,16 +34,14 @@ func TestASupervisorThatIsTooOldForItsPlanFailsThePrepare(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = a.Close() })
-		s := newStep(attemptKey{job: 5}, &nodev1.StepRecord{Order: &nodev1.DesiredAttempt{Steps: []*nodev1.DesiredStep{{}}}}, t.TempDir())
-		s.needs, s.needsFor = needs(c.plan)
-		a.observe(s, &supervisorv1.StepState{Version: c.version, Phase: supervisorv1.Phase_PHASE_PREPARED})
-		if s.force != nil {
-			s.force.Stop()
-		}
+		s := a.newStep(&nodev1.StepRecord{Order: &nodev1.DesiredAttempt{Steps: []*nodev1.DesiredStep{{}}}}, t.TempDir(), false)
+		s.needs, s.needsFor = prepare.NeededVersion(c.plan, s.record.Order)
+		stepOwner{a, s}.Observe(&supervisorv1.StepState{Version: c.version, Phase: supervisorv1.Phase_PHASE_PREPARED})
+		s.runner.Stop()
 		switch {
-		case c.fails == "" && (s.phase != PhasePrepared || s.failed != nil):
+		case c.fails == "" && (s.phase != reconcile.PhasePrepared || s.failed != nil):
 			t.Errorf("%s: phase %d, %v", name, s.phase, s.failed)
-		case c.fails != "" && (s.phase == PhasePrepared || s.end == nil || s.failed == nil || !strings.Contains(s.failed.sentence, c.fails)):
+		case c.fails != "" && (s.phase == reconcile.PhasePrepared || !s.isEnding || s.failed == nil || !strings.Contains(s.failed.Message, c.fails)):
 			t.Errorf("%s: phase %d, %v", name, s.phase, s.failed)
 		}
 	}

@@ -8,10 +8,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/muster-hpc/muster/node/internal/runner"
+	"github.com/muster-hpc/muster/node/reconcile"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // Output is where one stream of a task goes.
@@ -57,40 +60,19 @@ var ErrNoStep = errors.New("the node knows no such step")
 // ErrStepOver means that the step has ended.
 var ErrStepOver = errors.New("the step has ended")
 
-// find returns the step under the highest fence; attempt 0 means the latest that has it. a.mu is held.
-func (a *Agent) find(job, attempt, step uint32) *located {
-	var best *located
-	for key, at := range a.index.byJob[job] {
-		if attempt != 0 && key.attempt != attempt {
-			continue
-		}
-		s := at.steps[step]
-		if s != nil && (best == nil || CompareFences(at.record.GetFence(), best.attempt.record.GetFence()) > 0) {
-			best = &located{s, at}
-		}
-	}
-	return best
-}
-
-// located is a step with its attempt.
-type located struct {
-	*step
-	attempt *attempt
-}
-
 // Step returns a step as it is now; attempt 0 means the latest on this node that has it. false if there is none.
 func (a *Agent) Step(job, attempt, step uint32) (StepView, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s := a.find(job, attempt, step)
+	s := a.attempts.find(job, attempt, step)
 	if s == nil {
 		return StepView{}, false
 	}
 	s.wasRead = true
 	a.handover.KeepAlive()
 	view := StepView{
-		Attempt: s.key.attempt, Owner: s.record.GetOrder().GetJob().GetOwner(),
-		Started: s.startNS != 0, Over: s.phase.over(),
+		Attempt: s.key.Attempt, Owner: s.record.GetOrder().GetJob().GetOwner(),
+		Started: s.startNS != 0, Over: s.phase.IsOver(),
 	}
 	for _, f := range s.record.GetFiles() {
 		t := TaskOutput{
@@ -107,7 +89,7 @@ func (a *Agent) Step(job, attempt, step uint32) (StepView, bool) {
 		view.Tasks = append(view.Tasks, t)
 	}
 	if view.Over {
-		view.Exits = s.exits()
+		view.Exits = s.outcome().Exits()
 		selfFenced := s.final.GetDeadline() && (!s.reported || a.journal.IsWaiting(s.report))
 		view.Untold = selfFenced || s.awaitsDiagnosis || a.journal.IsWaiting(s.faultLine)
 	} else {
@@ -129,7 +111,7 @@ func (a *Agent) Input(ctx context.Context, job, attempt, step uint32, offset uin
 	if len(data) > 0 || end {
 		a.noteInput(job, attempt, step, end)
 	}
-	isRunning := func(phase Phase) bool { return phase == PhaseRunning }
+	isRunning := func(phase reconcile.Phase) bool { return phase == reconcile.PhaseRunning }
 	err = a.callSupervisor(ctx, job, attempt, step, "write to the step's stdin", isRunning, func(handle *run.Handle) (err error) {
 		taken, err = handle.Input(ctx, offset, data, end)
 		return err
@@ -143,28 +125,28 @@ var ErrNoTerminal = errors.New("the step has no terminal")
 // ResizeTerminal tells the size of the user's terminal to a step, once its supervisor is there. Without a terminal of its own the step is not
 // concerned. ErrNoStep, ErrStepOver, ErrNoTerminal, or the context's error.
 func (a *Agent) ResizeTerminal(ctx context.Context, job, attempt, step, rows, columns uint32) error {
-	isPrepared := func(phase Phase) bool { return phase != PhasePreparing }
+	isPrepared := func(phase reconcile.Phase) bool { return phase != reconcile.PhasePreparing }
 	err := a.callSupervisor(ctx, job, attempt, step, "resize the step's terminal", isPrepared, func(handle *run.Handle) error {
 		return handle.Resize(ctx, rows, columns)
 	})
-	if refused(err) {
+	if runner.IsRefused(err) {
 		return fmt.Errorf("%w: %w", ErrNoTerminal, err)
 	}
 	return err
 }
 
 // callSupervisor makes a call once the step is ready for it, and again whenever the connection ends before the answer.
-func (a *Agent) callSupervisor(ctx context.Context, job, attempt, step uint32, what string, isReady func(Phase) bool, call func(*run.Handle) error) error {
+func (a *Agent) callSupervisor(ctx context.Context, job, attempt, step uint32, what string, isReady func(reconcile.Phase) bool, call func(*run.Handle) error) error {
 	for {
 		a.mu.Lock()
-		s := a.find(job, attempt, step)
+		s := a.attempts.find(job, attempt, step)
 		if s == nil {
 			a.mu.Unlock()
 			return ErrNoStep
 		}
-		handle, phase, changed := s.handle, s.phase, a.changed
+		handle, phase, changed := s.runner.Handle(), s.phase, a.changed
 		a.mu.Unlock()
-		if phase.over() {
+		if phase.IsOver() {
 			return ErrStepOver
 		}
 		if handle != nil && isReady(phase) {
@@ -172,7 +154,7 @@ func (a *Agent) callSupervisor(ctx context.Context, job, attempt, step uint32, w
 				return err
 			}
 		}
-		if !wake.SleepOrWake(ctx, attachRetry, changed) { // also a new connection, which is no change
+		if !wake.SleepOrWake(ctx, retryPause, changed) { // also a new connection, which is no change
 			return fmt.Errorf("%s: %w", what, ctx.Err())
 		}
 	}
@@ -184,7 +166,7 @@ func (a *Agent) Status() *nodev1.StatusResponse {
 	defer a.mu.Unlock()
 	return &nodev1.StatusResponse{
 		Node: a.cfg.Spec.GetName(), Actual: a.actual(), Controller: a.members.InUse(),
-		LeaseLeftMs: uint64(a.lease.Remaining() / time.Millisecond), Unacknowledged: uint64(a.journal.Count()), Instance: a.instance,
+		LeaseLeftMs: uint64(a.lease.State().Remaining / time.Millisecond), Unacknowledged: uint64(a.journal.Count()), Instance: a.instance,
 	}
 }
 
@@ -205,4 +187,20 @@ func (a *Agent) Cluster() (name string, controllers []string) {
 		controllers = slices.DeleteFunc(controllers, func(address string) bool { return !slices.Contains(remembered, address) })
 	}
 	return a.control.cluster, controllers
+}
+
+// Ways returns the nodes that may relay calls to the controllers. Those that share a job with this node come first, because they are
+// up and on the same networks.
+func (a *Agent) Ways() []*nodev1.Peer {
+	sharesJob := map[string]bool{}
+	for _, order := range a.desired() {
+		names, err := notation.Expand(order.GetNodeList())
+		if err != nil {
+			continue
+		}
+		for _, name := range names {
+			sharesJob[name] = true
+		}
+	}
+	return a.peerBook.Shuffled(sharesJob)
 }

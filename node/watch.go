@@ -1,37 +1,42 @@
 package node
 
 import (
-	"context"
 	"errors"
+	"path/filepath"
 	"strings"
 
+	"github.com/muster-hpc/muster/node/internal/agentdir"
+	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/notice"
-	"github.com/muster-hpc/muster/node/watch/jobwatch"
+	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/node/watch"
+	"github.com/muster-hpc/muster/node/watch/postmortem"
+	"github.com/muster-hpc/muster/node/workorder"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// This file connects package jobwatch.
+// This file connects packages watch and postmortem.
 
-func newWatcher(a *Agent) *jobwatch.Watcher {
-	return jobwatch.New(jobwatch.Config{
+func newWatcher(a *Agent) *watch.Watcher {
+	return watch.New(watch.Config{
 		Append:         a.append,
 		Remember:       a.rememberProgress,
 		Usage:          a.Usage,
 		Steps:          a.runningSteps,
-		UserOf:         a.userOf,
-		LacksStorage:   a.lacksStorage,
-		WatchGPUMemory: a.watchGPUMemory,
-		WatchFabric:    func() func() map[string]uint64 { return a.health.links.WatchTraffic().Read },
+		UserOf:         a.accounts.User,
+		LacksStorage:   a.dirs.LacksStorage,
+		WatchGPUMemory: func(order *nodev1.DesiredAttempt) func() bool { return gpuwatch.WatchMemory(a.cfg.Accelerators, order) },
+		WatchFabric:    func() func() map[string]uint64 { return a.health.Links.WatchTraffic().Read },
 		Sync:           a.news.Notify,
 		Spawn:          a.wg.Go,
-		JobPath:        a.paths.jobPath,
-		NoticeFile:     a.records.noticeFile,
+		JobPath:        a.paths.JobPath,
+		NoticeFile:     a.records.NoticeFile,
 		Log:            a.log,
-		StepDir:        a.records.stepDir,
+		StepDir:        a.records.StepDir,
 		FindPrivate: func(order *nodev1.DesiredAttempt, path string) (root, rest string, err error) {
-			dir, isPrivate := a.paths.inPrivate(path)
+			dir, isPrivate := a.paths.InPrivate(path)
 			if !isPrivate {
 				return "", "", nil
 			}
@@ -44,23 +49,14 @@ func newWatcher(a *Agent) *jobwatch.Watcher {
 	})
 }
 
-// lacksStorage is jobwatch.Config.LacksStorage.
-func (a *Agent) lacksStorage(ctx context.Context, order *nodev1.DesiredAttempt) bool {
-	request, err := a.storageRequest(order)
-	if err == nil {
-		err = a.health.storage.NewSurvey(request).CheckAll(ctx, a.paths.jobDirs(order)...)
-	}
-	return faultToReport(order, err) != nil
-}
-
 // rememberProgress puts into an attempt's record what is to outlive the agent.
 func (a *Agent) rememberProgress(name string, memory *nodev1.ProgressRecord) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, at := range a.attempts {
-		if attemptFile(at.record) == name {
+	for _, at := range a.attempts.all {
+		if agentdir.AttemptFile(at.record) == name {
 			at.record.Progress = memory
-			a.records.saveAttempt(at)
+			a.records.SaveAttempt(at.record)
 		}
 	}
 }
@@ -85,29 +81,29 @@ func (a *Agent) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Noti
 		if order.GetJob().GetId() != req.GetJobId() || order.GetFence().GetAttempt() != req.GetAttempt() {
 			continue
 		}
-		at := a.attempts[keyOf(req.GetJobId(), order.GetFence())]
+		at := a.attempts.all[workorder.NewKey(req.GetJobId(), order.GetFence())]
 		if !at.isLive() || at.record.GetStartBootNs() == 0 {
 			continue
 		}
 		if order.GetJob().GetOwner().GetUid() != uid {
 			return nil, ErrNotOwner
 		}
-		a.watcher.Heartbeat(at.describe(order, a.control.settings), req)
+		a.watcher.Heartbeat(a.describe(at, order), req)
 		at.meter.NoteBusy(a.boot(), req.GetRank(), req.GetBusyUs())
 		n, _ := notice.InForce(order, clustertime.Now())
 		return n, nil
 	}
 	if a.control.holds == nil {
-		return nil, a.checkEarlyHeartbeat(uid, req)
+		return nil, a.attempts.checkEarlyHeartbeat(uid, req)
 	}
 	return nil, ErrNoAttempt
 }
 
 // checkEarlyHeartbeat accepts the heartbeat of an adopted attempt before this agent or keeper has its first orders. A refusal would end a
-// script under `set -e`. The heartbeat is not counted: no hang is looked for yet. a.mu is held.
-func (a *Agent) checkEarlyHeartbeat(uid uint32, req *nodev1.HeartbeatRequest) error {
-	for key, at := range a.attempts {
-		if key.job != req.GetJobId() || key.attempt != req.GetAttempt() || at.record.GetReaped() || at.record.GetStartBootNs() == 0 {
+// script under `set -e`. The heartbeat is not counted: no hang is looked for yet. Agent.mu is held.
+func (t *attemptTable) checkEarlyHeartbeat(uid uint32, req *nodev1.HeartbeatRequest) error {
+	for key, at := range t.all {
+		if key.Job != req.GetJobId() || key.Attempt != req.GetAttempt() || at.record.GetReaped() || at.record.GetStartBootNs() == 0 {
 			continue
 		}
 		if at.record.GetOwner().GetUid() != uid {
@@ -116,4 +112,29 @@ func (a *Agent) checkEarlyHeartbeat(uid uint32, req *nodev1.HeartbeatRequest) er
 		return nil
 	}
 	return ErrNoAttempt
+}
+
+// listSpools returns the spool files of the steps whose ends are not reported yet.
+func (a *Agent) listSpools() (paths []string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, at := range a.attempts.all {
+		for _, s := range at.steps {
+			if s.reported || s.dir == "" {
+				continue
+			}
+			for _, f := range s.record.GetFiles() {
+				paths = append(paths, filepath.Join(s.dir, run.ErrFile(f.Rank)), filepath.Join(s.dir, run.OutFile(f.Rank)))
+			}
+		}
+	}
+	return paths
+}
+
+// describeOutput describes a step for package postmortem. a.mu is held.
+func (a *Agent) describeOutput(s *step) postmortem.Step {
+	return postmortem.Step{
+		Order: s.record.GetOrder(), Files: s.record.GetFiles(), Dir: s.dir, Final: s.final, Redirections: &s.redirections,
+		Settings: a.control.settings, NodeNumber: a.control.number,
+	}
 }

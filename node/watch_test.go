@@ -15,11 +15,11 @@ import (
 )
 
 // startWatched runs a script as job 3, which is only observed.
-func startWatched(t *testing.T, level uint32, script string) (f *fake, a *Agent) {
+func startWatched(t *testing.T, script string) (f *fake, a *Agent) {
 	f = newFake(t)
 	a = f.begin(filepath.Join(t.TempDir(), "agent"), nil).a
 	f.batch(3, t.TempDir(), "#!/bin/sh\n"+script, func(d *nodev1.DesiredAttempt) {
-		d.FeatureLevel, d.Watch = level, &nodev1.DesiredWatch{}
+		d.FeatureLevel, d.Watch = 12, &nodev1.DesiredWatch{}
 		d.Job.Spec.Recovery = &apiv1.RecoveryPolicy{
 			Policy: &apiv1.Policy{Observes: true}, Hang: &apiv1.HangDetection{NeedsTwoSignals: true, FailurePattern: "FATAL"},
 		}
@@ -40,21 +40,19 @@ func (f *fake) awaitReport(what string, isWanted func(*logv1.TaskReport) bool) (
 	return found
 }
 
-func TestAFailureLineAndATrainingsEndAreToldApartOnlyFromTheirLevel(t *testing.T) {
-	for level, isTold := range map[uint32]bool{11: false, 12: true} {
-		f, _ := startWatched(t, level, "echo FATAL; for i in 1 2 3; do echo step $i/100 loss 0.5; done\n")
-		bad := f.awaitReport("a failure", func(r *logv1.TaskReport) bool { return r.GetBadOutput() != nil }).GetBadOutput()
-		isEnd := func(r *logv1.TaskReport) bool { return r.GetTrainingEnd() != nil || r.GetStepEnded() != nil }
-		end := f.awaitReport("an end", isEnd).GetTrainingEnd()
-		if bad.IsFailureLine != isTold || (end != nil) != isTold || isTold && (end.Step != 3 || end.TotalSteps != 100) {
-			t.Errorf("level %d: %v and %v", level, bad, end)
-		}
+func TestAFailureLineAndATrainingsEndAreToldApart(t *testing.T) {
+	f, _ := startWatched(t, "echo FATAL; for i in 1 2 3; do echo step $i/100 loss 0.5; done\n")
+	bad := f.awaitReport("a failure", func(r *logv1.TaskReport) bool { return r.GetBadOutput() != nil }).GetBadOutput()
+	isEnd := func(r *logv1.TaskReport) bool { return r.GetTrainingEnd() != nil || r.GetStepEnded() != nil }
+	end := f.awaitReport("an end", isEnd).GetTrainingEnd()
+	if !bad.IsFailureLine || end.GetStep() != 3 || end.GetTotalSteps() != 100 {
+		t.Errorf("%v and %v", bad, end)
 	}
 }
 
 func TestAnInspectionOfAnObservedJobReadsButDoesNotProbe(t *testing.T) {
 	const raises = `printf 'Traceback (most recent call last):\n  File "t.py", line 1, in <module>\nValueError: x\nFATAL\n'`
-	f, a := startWatched(t, 12, raises+"; sleep 600\n")
+	f, a := startWatched(t, raises+"; sleep 600\n")
 	f.awaitReport("the output is read", func(r *logv1.TaskReport) bool { return r.GetBadOutput() != nil })
 	for _, beat := range []*nodev1.HeartbeatRequest{
 		{LoadedStep: new(uint64(40))}, {Step: 41, Loss: new(2.5)}, {Step: 42, Loss: new(math.NaN())},

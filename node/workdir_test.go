@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -22,11 +23,11 @@ func TestOnlyAPlainJobWithItsOutputElsewhereRunsWithoutItsDirectory(t *testing.T
 		recovery *apiv1.RecoveryPolicy
 		failure  string
 	}{
-		{level: keptWorkDirLevel, failure: "The standard output "},
-		{level: keptWorkDirLevel, output: os.DevNull},
-		{level: keptWorkDirLevel, output: os.DevNull, recovery: resumes, failure: "The working directory "},
-		{level: keptWorkDirLevel, output: os.DevNull, recovery: &apiv1.RecoveryPolicy{AutoResume: new(true), IsPartitionDefault: true}},
-		{level: keptWorkDirLevel - 1, output: os.DevNull, recovery: resumes},
+		{level: workorder.Level13, failure: "The standard output "},
+		{level: workorder.Level13, output: os.DevNull},
+		{level: workorder.Level13, output: os.DevNull, recovery: resumes, failure: "The working directory "},
+		{level: workorder.Level13, output: os.DevNull, recovery: &apiv1.RecoveryPolicy{AutoResume: new(true), IsPartitionDefault: true}},
+		{level: workorder.Level13 - 1, output: os.DevNull, recovery: resumes},
 	} {
 		job, missing := uint32(i+1), filepath.Join(t.TempDir(), "removed")
 		f.batch(job, missing, "#!/bin/sh\n", func(d *nodev1.DesiredAttempt) {
@@ -40,16 +41,6 @@ func TestOnlyAPlainJobWithItsOutputElsewhereRunsWithoutItsDirectory(t *testing.T
 		f.eventually("the prepare failed", func() bool { return f.failed(job) != nil })
 		if failure := f.failed(job); !failure.GetUsersFault() || !strings.Contains(failure.GetSentence(), test.failure+missing) {
 			t.Errorf("%+v: %v", test, failure)
-		}
-	}
-}
-
-func TestAStepMayGoWithoutADirectoryOutsideTheJobs(t *testing.T) {
-	spec := &apiv1.JobSpec{WorkDir: "/home/ann", Recovery: &apiv1.RecoveryPolicy{AutoResume: new(true)}}
-	order := &nodev1.DesiredAttempt{FeatureLevel: keptWorkDirLevel, Job: &apiv1.Job{Spec: spec}}
-	for dir, want := range map[string]bool{"/home/ann": true, "/home/ann/run": true, "/home/anna": false, "/scratch/7": false} {
-		if needsWorkDir(order, dir) != want {
-			t.Errorf("%s is needed: %v", dir, !want)
 		}
 	}
 }

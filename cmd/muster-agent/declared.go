@@ -11,15 +11,14 @@ import (
 	"strconv"
 	"strings"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-
 	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/agentmetrics"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
-	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/hardware"
 	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/ops/telemetry/jobtrace"
 	"github.com/muster-hpc/muster/ops/version"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/outage"
 )
 
@@ -176,7 +175,7 @@ func (d *declared) check(prefix string) error {
 // spec is what the agent says of the node: detected, with what is declared in its place. bound is the address at
 // which others reach --listen.
 func (d *declared) spec(bound string) (spec *apiv1.NodeSpec, bind bool, err error) {
-	if spec, err = node.Detect(); err != nil {
+	if spec, err = hardware.Detect(); err != nil {
 		return nil, false, err
 	}
 	spec.Name, spec.AgentVersion, spec.Features = d.Name, version.Version, d.Features
@@ -193,7 +192,7 @@ func (d *declared) spec(bound string) (spec *apiv1.NodeSpec, bind bool, err erro
 		return nil, false, fmt.Errorf("%q is not reachable from other hosts: set --advertise and --task-address", spec.AgentAddress)
 	}
 	if d.CoresAsCPUs {
-		if err := node.OfferCores(spec); err != nil {
+		if err := hardware.OfferCores(spec); err != nil {
 			return nil, false, fmt.Errorf("%w; remove --cores-as-cpus", err)
 		}
 	}
@@ -207,7 +206,7 @@ func (d *declared) spec(bound string) (spec *apiv1.NodeSpec, bind bool, err erro
 	if spec.MemoryMb, err = d.offeredMemoryMB(spec.MemoryMb); err != nil {
 		return nil, false, err
 	}
-	spec.TmpDiskMb, err = node.TmpDiskMB(cmp.Or(d.TmpFS, "/tmp"))
+	spec.TmpDiskMb, err = hardware.TmpDiskMB(cmp.Or(d.TmpFS, "/tmp"))
 	if err != nil && d.TmpFS != "" {
 		return nil, false, fmt.Errorf("%w; check --tmp-fs", err)
 	}
@@ -221,13 +220,13 @@ func (d *declared) offeredMemoryMB(hostMB uint64) (uint64, error) {
 		return parseMB(d.Memory)
 	}
 	if d.RealMemory == "" {
-		return hostMB - node.MemoryReserveMB(d.Dir, d.BootID, hostMB), nil
+		return hostMB - hardware.MemoryReserveMB(d.Dir, d.BootID, hostMB), nil
 	}
 	mb, err := parseMB(d.RealMemory)
 	if err != nil {
 		return 0, err
 	}
-	total, err := node.TotalMemoryMB()
+	total, err := hardware.TotalMemoryMB()
 	if err != nil {
 		return 0, err
 	}

@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-
 	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/gpu"
+	"github.com/muster-hpc/muster/node/hardware"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 const (
@@ -133,7 +133,7 @@ func (d *declared) devices(spec *apiv1.NodeSpec, m *gpu.Monitor) error {
 		return nil
 	}
 	inv, _ := m.Inventory()
-	node.DescribeFabric(spec, inv, !d.NoIMEX)
+	hardware.DescribeFabric(spec, inv, !d.NoIMEX)
 	if v := inv.GetDriverVersion(); v != "" && !slices.ContainsFunc(spec.Profile, func(p string) bool { return strings.HasPrefix(p, "driver=") }) {
 		spec.Profile = append(spec.Profile, "driver="+v)
 		slices.Sort(spec.Profile)

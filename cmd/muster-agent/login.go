@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/login"
 	"github.com/muster-hpc/muster/node/serve"
 	"github.com/muster-hpc/muster/ops/deploy/systemd"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
@@ -19,7 +20,7 @@ func serveLoginHost(ctx context.Context, d *declared, dir string, identity *pki.
 	clustertime.Inherit(node.SocketIn(dir))
 	calls := client.OpenDirect(client.Direct{Controllers: d.Controllers, TLS: identity.ClientTLS(rpc.RoleController, ""), Log: log})
 	defer calls.Close()
-	agent, err := node.OpenLogin(node.LoginConfig{
+	agent, err := login.Open(login.Config{
 		Dir: dir, Name: d.Name, Addresses: d.Controllers, Log: log.With("host", d.Name),
 		GetCluster: calls.Cluster().GetCluster, ControllersChanged: calls.SetControllers,
 		Connected: func() {

@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/hardware"
 )
 
 func TestRealMemoryLeavesANodeUndeclared(t *testing.T) {
-	host, err := node.Detect()
+	host, err := hardware.Detect()
 	if err != nil {
 		t.Fatal(err)
 	}

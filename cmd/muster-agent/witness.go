@@ -12,14 +12,15 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/ops/host/clustertime"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-	"github.com/muster-hpc/muster/rpc"
-
 	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/lease/holder"
+	"github.com/muster-hpc/muster/node/lease/peers"
 	"github.com/muster-hpc/muster/node/lease/witness"
 	"github.com/muster-hpc/muster/node/run"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/pki"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -67,7 +68,7 @@ func runWitness(ctx context.Context, args []string, stdout, stderr io.Writer) in
 // askAround returns the new deadline, or why there is none.
 func askAround(ctx context.Context, dir string, limit, fenceDelay time.Duration) (time.Duration, error) {
 	clock := func() time.Duration { return time.Duration(run.BootNow()) }
-	data, err := os.ReadFile(filepath.Join(dir, node.WitnessFile))
+	data, err := os.ReadFile(filepath.Join(dir, peers.File))
 	if err != nil {
 		return 0, fmt.Errorf("the addresses of other nodes are not known yet: %w", err)
 	}
@@ -88,11 +89,11 @@ func askAround(ctx context.Context, dir string, limit, fenceDelay time.Duration)
 	witnesses := client.OpenWitnesses(identity.ClientTLS(rpc.RoleNode, ""))
 	defer witnesses.Close()
 	if fenceDelay > 0 {
-		deadline, err := node.AskWitnessesAfterDeadline(ctx, dir, witnesses)
+		deadline, err := holder.AskWitnessesAfterDeadline(ctx, dir, witnesses)
 		return deadline + fenceDelay, err
 	}
 	if len(record.GetWitnesses().GetWitnesses()) > 0 {
-		return node.AskWitnesses(ctx, dir, witnesses)
+		return holder.AskWitnesses(ctx, dir, witnesses)
 	}
 	peers := client.OpenPeers(identity.ClientTLS(rpc.RoleNode, ""))
 	defer peers.Close()

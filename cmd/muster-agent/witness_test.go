@@ -10,10 +10,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
-	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/lease/peers"
 	"github.com/muster-hpc/muster/node/run"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 // The program that supervisors run finds all that it needs in the agent's directory. The others are real agents: one has a lease first.
@@ -35,7 +34,7 @@ func TestTheWitnessAsksAroundInThePlaceOfItsAgent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(d.Dir, node.WitnessFile), record, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(d.Dir, peers.File), record, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if code, out, text := witness("--for", "500ms"); code != 1 || out != "" || !strings.Contains(text, "this node may be replaced") {

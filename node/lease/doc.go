@@ -7,5 +7,5 @@
 //   - The end and the deadline never move back. Witnesses or peers can move the deadline, but never the end.
 //   - Each new end and deadline is shared with the node's other process (agent or lease keeper) before LastGrant can echo it.
 //
-// A Lease has no lock and no goroutine. Agent.mu guards it, so that checking the lease and starting a step are one atomic action.
+// A Lease has no lock and no goroutine. Package holder guards it.
 package lease

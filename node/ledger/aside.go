@@ -12,15 +12,13 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/node/internal/storage"
+	"github.com/muster-hpc/muster/node/workorder"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
-
-// soundLevel is the feature level from which a job sets the bad saves of its predecessor aside, and backups are reported.
-const soundLevel = 13
 
 // mover is a Files that can also set checkpoints aside.
 type mover interface {
@@ -38,7 +36,7 @@ func (Disk) bringBack(ctx context.Context, r store.Request, ledger []*apiv1.Chec
 }
 
 // checksSaves reports whether it is time to look for saves and pointers that would mislead the program. Controllers send the ledger only
-// from feature level 11, and only when every earlier attempt is cleaned up.
+// when every earlier attempt is cleaned up.
 func (a Attempt) checksSaves() bool {
 	isWanted := policy.Watches(a.spec(), policy.BadSave) || policy.Watches(a.spec(), policy.StalePointer)
 	return a.declared() && a.Order.GetLedger() != nil && isWanted
@@ -46,10 +44,10 @@ func (a Attempt) checksSaves() bool {
 
 func (a Attempt) rules() store.Rules {
 	rules := store.Rules{BadSave: policy.ResponseTo(a.spec(), policy.BadSave), StalePointer: policy.ResponseTo(a.spec(), policy.StalePointer)}
-	if a.Order.GetFeatureLevel() >= soundLevel {
+	if workorder.HasLevel13(a.Order) {
 		rules.FromJob = a.options().GetFromJobId()
 	}
-	rules.HidesBest = a.Order.GetFeatureLevel() >= writersLevel
+	rules.HidesBest = workorder.HasLevel13(a.Order)
 	if a.Order.GetRestartClass() == apiv1.FailureClass_FAILURE_CLASS_USER_CODE {
 		rules.FailedAttempt = a.Order.GetFence().GetAttempt() - 1
 	}

@@ -8,9 +8,6 @@ import (
 	"github.com/muster-hpc/muster/proto/policy"
 )
 
-// findingsLevel is the feature level from which controllers accept findings.
-const findingsLevel = 12
-
 func (a Attempt) spec() *apiv1.JobSpec { return a.Order.GetJob().GetSpec() }
 
 // findingKey tells findings apart as the controllers do, who keep one of each kind and response for an attempt.
@@ -26,7 +23,7 @@ func (a Attempt) keyOf(kind apiv1.FindingKind) findingKey {
 // tellFinding reports what the node has acted on, or would have. The evidence must name no path.
 func (b *book) tellFinding(ctx context.Context, a Attempt, finding *apiv1.Finding) {
 	key := a.keyOf(finding.Kind)
-	if a.Order.GetFeatureLevel() < findingsLevel || b.toldFindings[key] {
+	if b.toldFindings[key] {
 		return
 	}
 	report := &logv1.TaskReport{JobId: a.job(), Fence: a.Order.GetFence(), Event: &logv1.TaskReport_Finding{Finding: finding}}

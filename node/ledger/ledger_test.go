@@ -106,6 +106,9 @@ func (w *world) told() string {
 	defer w.mu.Unlock()
 	var all []string
 	for _, r := range w.journal {
+		if r.GetFinding() != nil { // see findings
+			continue
+		}
 		c := r.GetCheckpointSeen().GetCheckpoint()
 		name := c.GetPath()[strings.LastIndex(c.GetPath(), "/")+1:]
 		switch {

@@ -19,7 +19,7 @@ func respond(a *Attempt, response apiv1.Response, kinds ...apiv1.FindingKind) {
 	for _, kind := range kinds {
 		rules.Rules = append(rules.Rules, &apiv1.FindingRule{Finding: kind, Response: response})
 	}
-	a.Order.FeatureLevel, a.Order.Job.Spec.Recovery = findingsLevel, &apiv1.RecoveryPolicy{AutoResume: new(true), Policy: rules}
+	a.Order.Job.Spec.Recovery = &apiv1.RecoveryPolicy{AutoResume: new(true), Policy: rules}
 }
 
 func (w *world) findings() (evidence []string) {
@@ -69,20 +69,18 @@ func (*failingWorld) arrange(_ context.Context, _ store.Request, _ []*apiv1.Chec
 	return nil, []*apiv1.Finding{{Kind: policy.BadSave, Message: rules.BadSave.String()}}, errors.New("no answer")
 }
 
-func TestABadSaveIsReportedAtItsLevelAndAWarningStopsNoJob(t *testing.T) {
+func TestABadSaveIsReportedAndAWarningStopsNoJob(t *testing.T) {
 	for _, c := range []struct {
 		response apiv1.Response
-		level    uint32
 		want     string
 	}{
-		{policy.Act, findingsLevel, "[RESPONSE_ACT]"}, {policy.Warn, findingsLevel, "[RESPONSE_WARN]"},
-		{policy.Off, findingsLevel, "[]"}, {policy.Act, findingsLevel - 1, "[]"},
+		{policy.Act, "[RESPONSE_ACT]"}, {policy.Warn, "[RESPONSE_WARN]"},
+		{policy.Off, "[]"},
 	} {
 		inTime(t, func(ctx context.Context, w *world) {
 			k, a := w.keeper(), restartWith(tornSave(""))
 			k.cfg.Files = &failingWorld{movingWorld{world: w}}
 			respond(&a, c.response, policy.BadSave, policy.StalePointer)
-			a.Order.FeatureLevel = c.level
 			k.Tend(ctx, a)
 			pass(time.Minute)
 			_, isReady, err := k.Checked(a)
@@ -95,7 +93,7 @@ func TestABadSaveIsReportedAtItsLevelAndAWarningStopsNoJob(t *testing.T) {
 
 func TestAnObservingJobIsSearchedAndSampledWithoutATouch(t *testing.T) {
 	a := attempt(1, true, func(a *Attempt) {
-		a.Directories, a.Order.FeatureLevel = nil, findingsLevel
+		a.Directories = nil
 		a.Order.Job.Spec.Recovery = &apiv1.RecoveryPolicy{Policy: &apiv1.Policy{Observes: true}}
 	})
 	if r, err := a.request(); err != nil || !r.KeepsTimes || !a.isSearched() || !a.racesNaN() {

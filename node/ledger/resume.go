@@ -97,13 +97,10 @@ func (b *book) updateLedger(ctx context.Context) (Attempt, error) {
 	}
 }
 
-// unusedLevel is the feature level from which controllers accept the report of an unused checkpoint.
-const unusedLevel = 10
-
 // reportUnused tells the controllers if an attempt has started from nothing beside a complete checkpoint.
 func (b *book) reportUnused(ctx context.Context, a Attempt) {
 	started := a.Order.GetJob().GetStatus().GetStartTime()
-	if a.Order.GetResume() != nil || a.Order.GetLocalResume() != nil || a.Order.GetFeatureLevel() < unusedLevel || started == nil {
+	if a.Order.GetResume() != nil || a.Order.GetLocalResume() != nil || started == nil {
 		return
 	}
 	r, err := a.request()
@@ -260,7 +257,7 @@ func untold(c *apiv1.Checkpoint, a Attempt, found []*apiv1.Checkpoint) bool {
 }
 
 // isSavedAfterOffer reports whether a checkpoint's files are newer than those of the best candidate. Its lower step may then mislead, which
-// controllers consider from feature level 8.
+// controllers consider.
 func isSavedAfterOffer(c *apiv1.Checkpoint, a Attempt, found []*apiv1.Checkpoint) bool {
 	offered := a.Order.GetResumeCandidates()
 	if len(offered) == 0 || !a.Order.GetRetention().GetReportWeightsOnly() {

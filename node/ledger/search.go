@@ -21,8 +21,6 @@ import (
 // is pruned, rearranged or waited for.
 
 const (
-	// searchLevel is the feature level from which controllers accept checkpoints in found directories.
-	searchLevel = 11
 	// Samples and searches each pause for costFactor times as long as they took, within these limits.
 	costFactor                           = 100
 	leastSamplePause, longestSamplePause = time.Second / 2, 2 * time.Second
@@ -51,7 +49,7 @@ type search struct {
 func (a Attempt) isSearched() bool {
 	job := a.Order.GetJob()
 	isEvaluation := job.GetStatus().GetEvaluatedJobId() != 0
-	return a.Order.GetFeatureLevel() >= searchLevel && checkpoint.IsSearched(job.GetSpec()) && !isEvaluation
+	return checkpoint.IsSearched(job.GetSpec()) && !isEvaluation
 }
 
 func (a Attempt) isScanned() bool { return a.declared() || a.isSearched() }

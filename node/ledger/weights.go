@@ -15,8 +15,6 @@ import (
 )
 
 const (
-	// weightsLevel is the feature level from which controllers accept what a sample of the weights has shown.
-	weightsLevel = 11
 	// manifestResolution is how long after a save another one can have the same manifest, whose times are whole seconds.
 	manifestResolution = time.Second
 
@@ -42,7 +40,7 @@ func (Disk) inspect(ctx context.Context, r store.Request, path string) ([]checkp
 
 // samplesWeights reports whether the job's saves are sampled at all.
 func (a Attempt) samplesWeights() bool {
-	return a.Order.GetFeatureLevel() >= weightsLevel && policy.Watches(a.spec(), policy.NaNWeights)
+	return policy.Watches(a.spec(), policy.NaNWeights)
 }
 
 // racesNaN reports whether NaN weights must be found before the program has replaced its sound saves: the controllers then end the

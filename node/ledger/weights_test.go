@@ -3,7 +3,6 @@ package ledger
 import (
 	"context"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -30,11 +29,11 @@ func (w *divergingWorld) inspect(_ context.Context, _ store.Request, path string
 	return []checkpoint.Found{f}, nil
 }
 
-func tendDiverging(ctx context.Context, w *world, level uint32) *divergingWorld {
+func tendDiverging(ctx context.Context, w *world) *divergingWorld {
 	files, k := &divergingWorld{world: w}, w.keeper()
 	k.cfg.Files = files
 	k.Tend(ctx, attempt(1, true, func(a *Attempt) {
-		a.Order.FeatureLevel, a.Order.Job.Spec.Recovery = level, &apiv1.RecoveryPolicy{AutoResume: new(true)}
+		a.Order.Job.Spec.Recovery = &apiv1.RecoveryPolicy{AutoResume: new(true)}
 	}))
 	return files
 }
@@ -46,31 +45,25 @@ func (w *world) saveSettling(step uint64) {
 	})
 }
 
-func TestACheckpointIsSampledOnceAndOnlyAtItsLevel(t *testing.T) {
-	for level, want := range map[uint32]int{weightsLevel - 1: 0, weightsLevel: 1} {
-		inTime(t, func(ctx context.Context, w *world) {
-			files := tendDiverging(ctx, w, level)
-			w.saveSettling(10)
-			pass(15 * time.Second)
-			settling := ""
-			if level >= weightsLevel { // A job's first save is reported before it has settled.
-				settling = "10@10?"
-			}
-			w.expect(settling)
-			w.save("/ckpt/10", 10, complete, "/ckpt/10")
-			pass(time.Hour)
-			w.expect(strings.TrimSpace(settling + " 10@10"))
-			isSound := checkpoint.IsSound(w.journal[len(w.journal)-1].GetCheckpointSeen().GetCheckpoint())
-			if files.samples != want || isSound != (want > 0) || w.looks > 135 {
-				t.Errorf("level %d: %d samples in %d scans: %v", level, files.samples, w.looks, w.journal)
-			}
-		})
-	}
+func TestACheckpointIsSampledOnce(t *testing.T) {
+	inTime(t, func(ctx context.Context, w *world) {
+		files := tendDiverging(ctx, w)
+		w.saveSettling(10)
+		pass(15 * time.Second)
+		w.expect("10@10?") // A job's first save is reported before it has settled.
+		w.save("/ckpt/10", 10, complete, "/ckpt/10")
+		pass(time.Hour)
+		w.expect("10@10? 10@10")
+		isSound := checkpoint.IsSound(w.journal[len(w.journal)-1].GetCheckpointSeen().GetCheckpoint())
+		if files.samples != 1 || !isSound || w.looks > 135 {
+			t.Errorf("%d samples in %d scans: %v", files.samples, w.looks, w.journal)
+		}
+	})
 }
 
 func TestADivergenceIsReportedBeforeAQuickProgramSavesAgain(t *testing.T) {
 	inTime(t, func(ctx context.Context, w *world) {
-		tendDiverging(ctx, w, weightsLevel)
+		tendDiverging(ctx, w)
 		for step := uint64(2); step <= 100; step++ {
 			w.saveSettling(step)
 			w.change(func() { delete(w.files, fmt.Sprint("/ckpt/", step-2)) })
@@ -84,7 +77,7 @@ func TestAFileThatIsAlwaysReplacedBeforeItSettlesBecomesComplete(t *testing.T) {
 	for _, name := range []string{"last.pt", "checkpoint.pth.tar"} {
 		inTime(t, func(ctx context.Context, w *world) {
 			path := "/ckpt/" + name
-			tendDiverging(ctx, w, weightsLevel)
+			tendDiverging(ctx, w)
 			for step := uint64(1); step <= 2; step++ {
 				saved := &checkpoint.Found{Path: path, Step: step, Verdict: partial, Settling: true, Manifest: fmt.Sprint(step)}
 				saved.First, saved.Last = time.Now(), time.Now()

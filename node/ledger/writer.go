@@ -7,19 +7,18 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/node/internal/savesearch"
+	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 const (
-	// writersLevel is the feature level from which controllers accept evidence of who has written a checkpoint.
-	writersLevel = 13
 	// sampleTimeout bounds a scan's wait for a sample of the processes, which blocks while one of them waits for a file system.
 	sampleTimeout = time.Second
 )
 
 // watchesWriters reports whether the attempt's processes are sampled.
 func (a Attempt) watchesWriters() bool {
-	return !a.declared() || a.Order.GetFeatureLevel() >= writersLevel
+	return !a.declared() || workorder.HasLevel13(a.Order)
 }
 
 // attest returns, by path, what ties the new checkpoints of a declared directory to the job's processes. The controllers need that

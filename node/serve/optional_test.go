@@ -1,6 +1,9 @@
 package serve
 
-import "github.com/muster-hpc/muster/node"
+import (
+	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/login"
+)
 
 // A Host that lacks one of these interfaces still compiles, so the real agents are checked here. cmd/muster-agent checks its wrappers.
 var (
@@ -10,5 +13,5 @@ var (
 	_ sessionAdopter     = (*node.Agent)(nil)
 	_ controllerFollower = (*node.Agent)(nil)
 	_ restoreWitness     = (*node.Agent)(nil)
-	_ restoreWitness     = (*node.LoginAgent)(nil)
+	_ restoreWitness     = (*login.Agent)(nil)
 )

@@ -277,7 +277,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 	}
 	apply := func(res *nodev1.SyncResponse) bool { return a.applySync(address, res) }
 	next := contact.Sync{Request: request, LeaseLeft: a.lease.Remaining(), Apply: apply}
-	if a.hasWitnessPort && a.admission.GetFeatureLevel() >= extension.FeatureLevel {
+	if a.hasWitnessPort {
 		request.Witnesses = a.extender.Report()
 	}
 	if a.extender.HasWitnesses() {

@@ -7,12 +7,12 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/reconcile"
+	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
-	"github.com/muster-hpc/muster/node"
-	"github.com/muster-hpc/muster/node/environ"
 )
 
 // keptAttempts bounds the attempts that are remembered after their cleanup. An srun may ask for the exits of its tasks that late.
@@ -20,7 +20,7 @@ const keptAttempts = 16
 
 // attempt is an attempt that a node pretends to run.
 type attempt struct {
-	node.LocalAttempt
+	reconcile.LocalAttempt
 	owner *apiv1.JobOwner
 	// selfFences is set if the attempt ends at the fencing deadline. It counts as having a step on the node, as under srun.
 	selfFences bool
@@ -37,7 +37,7 @@ type tasks struct {
 	exits    []*apiv1.TaskExit
 }
 
-// work is what a node pretends to run. The real agent's node.Reconcile decides, and each action succeeds at once.
+// work is what a node pretends to run. The real agent's reconcile.Reconcile decides, and each action succeeds at once.
 type work struct {
 	taskAddress string
 	desired     []*nodev1.DesiredAttempt
@@ -53,18 +53,18 @@ type work struct {
 // reconcile carries out the orders. It returns whether anything was to be done, and how many running attempts were ended.
 func (w *work) reconcile(number uint32, isLeased bool) (changed bool, ended int) {
 	for {
-		local := node.Local{Node: number, Leased: isLeased, Told: true, Now: time.Now()}
+		local := reconcile.Local{Node: number, Leased: isLeased, Told: true, Now: time.Now()}
 		for _, at := range w.attempts {
 			local.Attempts = append(local.Attempts, at.LocalAttempt)
 		}
-		actions := node.Reconcile(w.desired, local)
+		actions := reconcile.Reconcile(w.desired, local)
 		if len(actions) == 0 {
 			break
 		}
 		changed = true
 		for _, action := range actions {
 			at := w.find(action.Job, action.Fence)
-			if action.Kind == node.ActionReap && at.isRunning() {
+			if action.Kind == reconcile.ActionReap && at.isRunning() {
 				ended++
 			}
 			w.carryOut(at, action)
@@ -79,7 +79,7 @@ func (w *work) reconcile(number uint32, isLeased bool) (changed bool, ended int)
 
 func (w *work) find(job uint32, fence *apiv1.Fence) *attempt {
 	for _, at := range w.attempts {
-		if at.Job == job && node.CompareFences(at.Fence, fence) == 0 {
+		if at.Job == job && workorder.CompareFences(at.Fence, fence) == 0 {
 			return at
 		}
 	}
@@ -87,42 +87,42 @@ func (w *work) find(job uint32, fence *apiv1.Fence) *attempt {
 }
 
 // carryOut does one action. at is nil for an admission.
-func (w *work) carryOut(at *attempt, action node.Action) {
+func (w *work) carryOut(at *attempt, action reconcile.Action) {
 	switch action.Kind {
-	case node.ActionAdmit:
+	case reconcile.ActionAdmit:
 		w.attempts = append(w.attempts, &attempt{
-			LocalAttempt: node.LocalAttempt{Job: action.Job, Fence: action.Fence},
+			LocalAttempt: reconcile.LocalAttempt{Job: action.Job, Fence: action.Fence},
 			owner:        action.Order.GetJob().GetOwner(), selfFences: action.Order.GetStopsItself(), tasks: map[uint32]*tasks{},
 		})
-	case node.ActionBegin:
+	case reconcile.ActionBegin:
 		at.Started, at.lastStart = true, time.Now()
-	case node.ActionPrepare:
+	case reconcile.ActionPrepare:
 		at.addStep(action.StepOrder)
-	case node.ActionStart:
-		at.step(action.Step).Phase = node.PhaseRunning
+	case reconcile.ActionStart:
+		at.step(action.Step).Phase = reconcile.PhaseRunning
 		at.lastStart = time.Now()
 		at.tasks[action.Step].execTime = timestamppb.New(at.lastStart)
 		if slices.Equal(action.StepOrder.GetStep().GetSpec().GetArgs(), []string{"true"}) {
 			w.endStep(at, action.Step, 0)
 		}
-	case node.ActionEnd:
+	case reconcile.ActionEnd:
 		w.endStep(at, action.Step, syscall.SIGTERM)
-	case node.ActionReportMissing:
+	case reconcile.ActionReportMissing:
 		at.addStep(action.StepOrder)
 		w.endStep(at, action.Step, syscall.SIGTERM)
-	case node.ActionReap:
+	case reconcile.ActionReap:
 		at.Reaped = true
 		w.report(at, &logv1.TaskReport{Event: &logv1.TaskReport_AttemptReaped{AttemptReaped: &logv1.AttemptReaped{}}})
-	case node.ActionSignal:
+	case reconcile.ActionSignal:
 		at.step(action.Step).SignalsDelivered = action.Signal.GetOrdinal()
-	case node.ActionLimit:
+	case reconcile.ActionLimit:
 		step := at.step(action.Step)
 		step.LimitS, step.OwnLimitS = action.Order.GetTimeLimitS(), action.StepOrder.GetStep().GetSpec().GetTimeLimitS()
-	case node.ActionSuspend, node.ActionResume:
+	case reconcile.ActionSuspend, reconcile.ActionResume:
 		step := at.step(action.Step)
-		step.Suspend = action.Kind == node.ActionSuspend
+		step.Suspend = action.Kind == reconcile.ActionSuspend
 		step.Suspended = step.Suspend
-	case node.ActionReportReaped, node.ActionReportEnded:
+	case reconcile.ActionReportReaped, reconcile.ActionReportEnded:
 		// Never asked for: Repeat is not set, because no benchmark restores an earlier state under simulated nodes.
 	}
 }
@@ -130,7 +130,7 @@ func (w *work) carryOut(at *attempt, action node.Action) {
 // endStep ends the tasks of a step: by a signal, or with exit code 0 if that is 0.
 func (w *work) endStep(at *attempt, id uint32, signal syscall.Signal) {
 	step, own := at.step(id), at.tasks[id]
-	step.Phase, step.Reported = node.PhaseEnded, true
+	step.Phase, step.Reported = reconcile.PhaseEnded, true
 	for _, rank := range own.ranks {
 		own.exits = append(own.exits, &apiv1.TaskExit{FirstRank: rank, Count: 1, Signal: uint32(signal), EndedBySupervisor: signal != 0})
 	}
@@ -186,8 +186,8 @@ func (w *work) describe() []*nodev1.ActualAttempt {
 		}
 		actual := &nodev1.ActualAttempt{JobId: at.Job, Fence: at.Fence, State: workState(at.Started), Address: w.taskAddress}
 		for _, step := range at.Steps {
-			if step.Phase != node.PhaseEnded {
-				actual.Steps = append(actual.Steps, &nodev1.ActualStep{StepId: step.ID, State: workState(step.Phase == node.PhaseRunning)})
+			if step.Phase != reconcile.PhaseEnded {
+				actual.Steps = append(actual.Steps, &nodev1.ActualStep{StepId: step.ID, State: workState(step.Phase == reconcile.PhaseRunning)})
 			}
 		}
 		all = append(all, actual)
@@ -220,7 +220,9 @@ func (w *work) countRunning() int {
 func (w *work) newestRunning() AttemptStatus {
 	for _, at := range slices.Backward(w.attempts) {
 		if at.isRunning() {
-			runsTasks := func(step node.LocalStep) bool { return step.ID != environ.BatchStep && step.Phase == node.PhaseRunning }
+			runsTasks := func(step reconcile.LocalStep) bool {
+				return step.ID != environ.BatchStep && step.Phase == reconcile.PhaseRunning
+			}
 			return AttemptStatus{Number: at.Fence.GetAttempt(), RunsTasks: slices.ContainsFunc(at.Steps, runsTasks), LastStart: at.lastStart}
 		}
 	}
@@ -231,11 +233,11 @@ func (at *attempt) isRunning() bool { return at.Started && !at.Reaped }
 
 func (at *attempt) addStep(order *nodev1.DesiredStep) {
 	id := order.GetStep().GetId()
-	at.Steps = append(at.Steps, node.LocalStep{ID: id, Phase: node.PhasePrepared})
+	at.Steps = append(at.Steps, reconcile.LocalStep{ID: id, Phase: reconcile.PhasePrepared})
 	at.tasks[id] = &tasks{ranks: order.GetRanks()}
 }
 
 // step returns a step that the attempt has.
-func (at *attempt) step(id uint32) *node.LocalStep {
-	return &at.Steps[slices.IndexFunc(at.Steps, func(step node.LocalStep) bool { return step.ID == id })]
+func (at *attempt) step(id uint32) *reconcile.LocalStep {
+	return &at.Steps[slices.IndexFunc(at.Steps, func(step reconcile.LocalStep) bool { return step.ID == id })]
 }

@@ -8,7 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/reconcile"
+	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -115,7 +116,7 @@ type step struct {
 	reported bool
 
 	// In memory.
-	phase     node.Phase
+	phase     reconcile.Phase
 	ending    bool
 	signalled uint32
 	limitS    uint32
@@ -136,7 +137,7 @@ type result struct {
 
 func (m *machine) find(job uint32, fence *apiv1.Fence) *attempt {
 	for _, a := range m.attempts {
-		if a.job == job && node.CompareFences(a.fence, fence) == 0 {
+		if a.job == job && workorder.CompareFences(a.fence, fence) == 0 {
 			return a
 		}
 	}
@@ -229,19 +230,19 @@ func (m *machine) adopt(a *attempt, x *step) {
 	x.ending, x.report, x.settled = false, 0, 0
 	switch {
 	case x.result != nil:
-		x.phase = node.PhaseEnded
+		x.phase = reconcile.PhaseEnded
 		if x.result.failed {
-			x.phase = node.PhaseFailed
+			x.phase = reconcile.PhaseFailed
 		}
 	case x.sup != nil && !x.sup.lost:
-		x.phase = node.PhasePrepared
+		x.phase = reconcile.PhasePrepared
 		if x.sup.started {
-			x.phase, x.suspend, x.suspended = node.PhaseRunning, x.sup.suspended, x.sup.suspended
+			x.phase, x.suspend, x.suspended = reconcile.PhaseRunning, x.sup.suspended, x.sup.suspended
 		}
 	case x.sup != nil && x.sup.started:
 		// Its supervisor is gone with its tasks.
 		x.result = &result{exit: &apiv1.TaskExit{Signal: 9, EndedBySupervisor: true}}
-		x.phase = node.PhaseEnded
+		x.phase = reconcile.PhaseEnded
 	default: // never launched, or never started: it is prepared again if it is still wanted
 		a.steps = slices.DeleteFunc(a.steps, func(o *step) bool { return o == x })
 		return
@@ -488,9 +489,9 @@ func (m *machine) grant(g *nodev1.Grant) {
 			case x.result != nil || !selfFences(x.order):
 			case x.sup != nil:
 				x.sup.extend(m.deadline)
-			case previous != 0 && m.s.now >= previous+fenceDelay(x.order) && x.phase == node.PhasePreparing:
+			case previous != 0 && m.s.now >= previous+fenceDelay(x.order) && x.phase == reconcile.PhasePreparing:
 				// Nobody may be left who would end it: the attempt may be accounted for.
-				x.result, x.phase = &result{failed: true}, node.PhaseFailed
+				x.result, x.phase = &result{failed: true}, reconcile.PhaseFailed
 				m.reportEnd(a, x)
 			}
 		}
@@ -507,7 +508,7 @@ func (m *machine) mayRepeat(report uint64, settled time.Duration) bool {
 	return !m.waits(report) && m.s.now-settled >= repeatAfter
 }
 
-// reconcile carries out what node.Reconcile says until nothing is left.
+// reconcile carries out what reconcile.Reconcile says until nothing is left.
 func (m *machine) reconcile() {
 	m.sweep()
 	for _, o := range m.desired {
@@ -516,7 +517,7 @@ func (m *machine) reconcile() {
 		}
 	}
 	for range maxPasses {
-		actions := node.Reconcile(m.desired, m.local())
+		actions := reconcile.Reconcile(m.desired, m.local())
 		if len(actions) == 0 {
 			m.attend()
 			return
@@ -525,19 +526,19 @@ func (m *machine) reconcile() {
 			m.carryOut(a)
 		}
 	}
-	m.s.fail("reconciling on node %d does not come to an end: %+v", m.idx, node.Reconcile(m.desired, m.local()))
+	m.s.fail("reconciling on node %d does not come to an end: %+v", m.idx, reconcile.Reconcile(m.desired, m.local()))
 }
 
-func (m *machine) local() node.Local {
-	l := node.Local{Node: m.number, Leased: m.leased(), Lapsed: !m.leased(), Told: m.holds != nil, Keeper: m.keeper}
+func (m *machine) local() reconcile.Local {
+	l := reconcile.Local{Node: m.number, Leased: m.leased(), Lapsed: !m.leased(), Told: m.holds != nil, Keeper: m.keeper}
 	for _, a := range m.attempts {
 		if (a.started || a.reaped) && !slices.ContainsFunc(m.desired, func(o *nodev1.DesiredAttempt) bool { return o.Job.Id == a.job }) {
 			continue
 		}
-		la := node.LocalAttempt{Job: a.job, Fence: a.fence, Started: a.started, Reaping: a.reaping, Reaped: a.reaped,
+		la := reconcile.LocalAttempt{Job: a.job, Fence: a.fence, Started: a.started, Reaping: a.reaping, Reaped: a.reaped,
 			Repeat: m.mayRepeat(a.report, a.settled)}
 		for _, x := range a.steps {
-			la.Steps = append(la.Steps, node.LocalStep{ID: x.id, Phase: x.phase, Ending: x.ending, Reported: x.reported,
+			la.Steps = append(la.Steps, reconcile.LocalStep{ID: x.id, Phase: x.phase, Ending: x.ending, Reported: x.reported,
 				Repeat: m.mayRepeat(x.report, x.settled), SignalsDelivered: x.signalled, LimitS: x.limitS, Suspend: x.suspend, Suspended: x.suspended})
 		}
 		l.Attempts = append(l.Attempts, la)
@@ -553,7 +554,7 @@ func (m *machine) sweep() {
 	})
 }
 
-func (m *machine) carryOut(action node.Action) {
+func (m *machine) carryOut(action reconcile.Action) {
 	m.s.trace("action", uint64(action.Kind), uint64(action.Job), uint64(action.Fence.Attempt), uint64(action.Fence.Placement), uint64(action.Step), uint64(m.idx))
 	m.checkKeeperAction(action)
 	a := m.find(action.Job, action.Fence)
@@ -562,42 +563,42 @@ func (m *machine) carryOut(action node.Action) {
 		x = a.step(action.Step)
 	}
 	switch action.Kind {
-	case node.ActionAdmit:
+	case reconcile.ActionAdmit:
 		m.attempts = append(m.attempts, &attempt{job: action.Job, fence: action.Fence, boot: m.boots})
 		m.s.admitted(m, action)
 		m.changed()
-	case node.ActionBegin:
+	case reconcile.ActionBegin:
 		a.started = true
 		m.changed()
-	case node.ActionPrepare:
+	case reconcile.ActionPrepare:
 		m.prepare(a, action)
-	case node.ActionStart:
-		x.phase = node.PhaseStarting
+	case reconcile.ActionStart:
+		x.phase = reconcile.PhaseStarting
 		m.later(m.s.between(time.Millisecond, 50*time.Millisecond), func() { m.start(a, x) })
-	case node.ActionEnd:
+	case reconcile.ActionEnd:
 		m.end(a, x, time.Duration(action.GraceS)*time.Second)
 		a.ended = a.ended || action.StepOrder == nil
 		m.changed()
-	case node.ActionSignal:
+	case reconcile.ActionSignal:
 		x.signalled = action.Signal.Ordinal
-	case node.ActionLimit:
+	case reconcile.ActionLimit:
 		x.limitS = action.Order.TimeLimitS
 		x.sup.setLimit(x.limitS)
-	case node.ActionSuspend, node.ActionResume:
-		m.halt(x, action.Kind == node.ActionSuspend)
-	case node.ActionReap:
+	case reconcile.ActionSuspend, reconcile.ActionResume:
+		m.halt(x, action.Kind == reconcile.ActionSuspend)
+	case reconcile.ActionReap:
 		a.reaping, a.ended = true, true
 		m.later(m.s.between(10*time.Millisecond, 2*time.Second), func() {
 			m.reaped(a)
 			m.reconcile()
 		})
-	case node.ActionReportReaped:
+	case reconcile.ActionReportReaped:
 		a.settled = m.s.now
 		m.reaped(a)
-	case node.ActionReportEnded:
+	case reconcile.ActionReportEnded:
 		x.settled = m.s.now
 		m.reportEnd(a, x)
-	case node.ActionReportMissing:
+	case reconcile.ActionReportMissing:
 		m.missing(a, action)
 	default:
 		m.s.fail("action %d is not known", action.Kind)
@@ -605,10 +606,10 @@ func (m *machine) carryOut(action node.Action) {
 }
 
 // prepare makes a step ready and launches its supervisor. One in a hundred fails, one in two hundred is very slow.
-func (m *machine) prepare(a *attempt, action node.Action) {
+func (m *machine) prepare(a *attempt, action reconcile.Action) {
 	order := proto.CloneOf(action.Order)
 	order.Steps = nil
-	x := &step{id: action.Step, order: order, want: action.StepOrder, phase: node.PhasePreparing, limitS: action.Order.TimeLimitS}
+	x := &step{id: action.Step, order: order, want: action.StepOrder, phase: reconcile.PhasePreparing, limitS: action.Order.TimeLimitS}
 	for _, signal := range action.Order.Signals {
 		x.signalled = max(x.signalled, signal.Ordinal)
 	}
@@ -620,13 +621,13 @@ func (m *machine) prepare(a *attempt, action node.Action) {
 		wait = 30 * time.Minute
 	}
 	m.later(wait, func() {
-		if x.phase != node.PhasePreparing {
+		if x.phase != reconcile.PhasePreparing {
 			return
 		}
 		if failing {
 			m.troubledAt = m.s.now
 			x.result = &result{failed: true, usersFault: m.s.chance(2000)}
-			x.phase = node.PhaseFailed
+			x.phase = reconcile.PhaseFailed
 			m.reportEnd(a, x)
 			return
 		}
@@ -635,7 +636,7 @@ func (m *machine) prepare(a *attempt, action node.Action) {
 			x.sup.deadline += fenceDelay(x.order)
 		}
 		m.supervisors = append(m.supervisors, x.sup)
-		x.phase = node.PhasePrepared
+		x.phase = reconcile.PhasePrepared
 		m.s.prepared(x.sup)
 		x.sup.watch()
 		m.changed()
@@ -645,15 +646,15 @@ func (m *machine) prepare(a *attempt, action node.Action) {
 
 // start tells the supervisor to execute the tasks.
 func (m *machine) start(a *attempt, x *step) {
-	if x.phase != node.PhaseStarting || x.ending {
+	if x.phase != reconcile.PhaseStarting || x.ending {
 		return
 	}
 	if !m.leased() || x.sup.lost || !x.sup.start() {
-		x.phase = node.PhasePrepared // the next grant or Sync tries again
+		x.phase = reconcile.PhasePrepared // the next grant or Sync tries again
 		return
 	}
-	if x.phase == node.PhaseStarting { // it may have ended at once
-		x.phase = node.PhaseRunning
+	if x.phase == reconcile.PhaseStarting { // it may have ended at once
+		x.phase = reconcile.PhaseRunning
 	}
 	m.changed()
 	m.reconcile()
@@ -664,7 +665,7 @@ func (m *machine) end(a *attempt, x *step, grace time.Duration) {
 	x.ending = true
 	if x.sup == nil { // it was being prepared
 		x.result = &result{}
-		x.phase = node.PhaseEnded
+		x.phase = reconcile.PhaseEnded
 		m.later(time.Millisecond, func() { m.reportEnd(a, x) })
 		return
 	}
@@ -677,7 +678,7 @@ func (m *machine) over(p *supervisor) {
 	if a == nil || a.step(x.id) != x {
 		return
 	}
-	x.phase = node.PhaseEnded
+	x.phase = reconcile.PhaseEnded
 	m.reportEnd(a, x)
 }
 
@@ -734,8 +735,8 @@ func (m *machine) reaped(a *attempt) {
 }
 
 // missing reports the end of a step of which nothing is known here.
-func (m *machine) missing(a *attempt, action node.Action) {
-	x := &step{id: action.Step, order: action.Order, want: action.StepOrder, phase: node.PhaseEnded, result: &result{}}
+func (m *machine) missing(a *attempt, action reconcile.Action) {
+	x := &step{id: action.Step, order: action.Order, want: action.StepOrder, phase: reconcile.PhaseEnded, result: &result{}}
 	if action.StepOrder.Want == nodev1.WorkState_WORK_STATE_RUNNING {
 		x.result.exit = &apiv1.TaskExit{Signal: 9, EndedBySupervisor: true, LaunchError: "node " + m.name + " knows nothing of the step"}
 	}
@@ -769,7 +770,7 @@ func (a *attempt) state() nodev1.WorkState {
 		return nodev1.WorkState_WORK_STATE_RUNNING
 	}
 	for _, x := range a.steps {
-		if x.phase != node.PhasePrepared {
+		if x.phase != reconcile.PhasePrepared {
 			return nodev1.WorkState_WORK_STATE_PREPARING
 		}
 	}
@@ -782,9 +783,9 @@ func (x *step) state() nodev1.WorkState {
 		return nodev1.WorkState_WORK_STATE_ENDED
 	case x.ending:
 		return nodev1.WorkState_WORK_STATE_ENDING
-	case x.phase == node.PhasePrepared, x.phase == node.PhaseStarting:
+	case x.phase == reconcile.PhasePrepared, x.phase == reconcile.PhaseStarting:
 		return nodev1.WorkState_WORK_STATE_PREPARED
-	case x.phase == node.PhaseRunning:
+	case x.phase == reconcile.PhaseRunning:
 		return nodev1.WorkState_WORK_STATE_RUNNING
 	}
 	return nodev1.WorkState_WORK_STATE_PREPARING

@@ -8,7 +8,8 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/records"
-	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/reconcile"
+	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -333,7 +334,7 @@ func (s *sim) nameIn(v *fsm.View, r *request) bool {
 }
 
 // admitted notes that a node knows of an attempt.
-func (s *sim) admitted(m *machine, a node.Action) {
+func (s *sim) admitted(m *machine, a reconcile.Action) {
 	key := gangKey{a.Job, a.Fence.Attempt, a.Fence.Placement, 0}
 	if s.admittedOn[key] == nil {
 		s.admittedOn[key] = map[int]bool{}
@@ -437,7 +438,7 @@ func (s *sim) processGone(p *supervisor) {
 // checkReaped checks that a node that says so has nothing left of an attempt.
 func (s *sim) checkReaped(m *machine, a *attempt) {
 	for _, p := range m.supervisors {
-		if p.job == a.job && node.CompareFences(p.fence, a.fence) == 0 && p.running() {
+		if p.job == a.job && workorder.CompareFences(p.fence, a.fence) == 0 && p.running() {
 			s.fail("G2: node %d says that nothing is left of job %d, attempt %d, and a process runs", m.idx, a.job, a.fence.Attempt)
 		}
 	}

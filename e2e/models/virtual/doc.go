@@ -3,7 +3,7 @@
 //
 // Two ways. The simulation (sim_test.go and its neighbours) is one event heap: a virtual day of three controllers, fifty agents
 // and their users. The state machine, the planner, the leader's decisions (sched/control.Manual), the orders for nodes
-// (rpc/server.Desired) and the agent's node.Reconcile are the real ones; the replicated log, the network, the serving of Syncs,
+// (rpc/server.Desired) and the agent's package reconcile are the real ones; the replicated log, the network, the serving of Syncs,
 // disks and processes are models. It is exactly repeatable: the same seed gives the same trace. The other way
 // (raft_test.go) is real Raft and the real sched/control.Control with their goroutines inside testing/synctest; it is not
 // repeatable to the last event.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/reconcile"
 	"github.com/muster-hpc/muster/node/run/standby"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -19,7 +19,7 @@ import (
 )
 
 // This file has agent outages: the watchdog and the lease keeper, the faults, and the check that an outage alone ends no attempt.
-// As in the product, a keeper is the agent's own code with node.Local.Keeper set. A hung agent is modelled as one that died and is
+// As in the product, a keeper is the agent's own code with reconcile.Local.Keeper set. A hung agent is modelled as one that died and is
 // started again, because one that wakes discards its memory.
 
 // longQuorumLoss is the time without a leader from which on it may cost a node its lease.
@@ -344,9 +344,9 @@ func (s *sim) wasDiagnosedBeforeKeeper(a *apiv1.Attempt) bool {
 }
 
 // checkKeeperAction checks that a keeper takes no new work.
-func (m *machine) checkKeeperAction(action node.Action) {
-	admitsWork := action.Kind == node.ActionAdmit && action.Order.Want != nodev1.WorkState_WORK_STATE_ENDED
-	if m.keeper && (admitsWork || action.Kind == node.ActionPrepare) {
+func (m *machine) checkKeeperAction(action reconcile.Action) {
+	admitsWork := action.Kind == reconcile.ActionAdmit && action.Order.Want != nodev1.WorkState_WORK_STATE_ENDED
+	if m.keeper && (admitsWork || action.Kind == reconcile.ActionPrepare) {
 		m.s.fail("outage: the keeper of node %d takes new work of job %d", m.idx, action.Job)
 	}
 }

@@ -4,13 +4,14 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"google.golang.org/protobuf/types/known/timestamppb"
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/muster-hpc/muster/fsm"
-	"github.com/muster-hpc/muster/node"
 	"github.com/muster-hpc/muster/node/lease/witness"
+	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -99,7 +100,7 @@ func (p *supervisor) trains() bool {
 // order is what the node was told last of an attempt.
 func (m *machine) order(job uint32, fence *apiv1.Fence) *nodev1.DesiredAttempt {
 	for _, o := range m.desired {
-		if o.Job.Id == job && node.CompareFences(o.Fence, fence) == 0 {
+		if o.Job.Id == job && workorder.CompareFences(o.Fence, fence) == 0 {
 			return o
 		}
 	}
@@ -232,7 +233,7 @@ func (m *machine) attend() {
 				m.s.recovered.notices++
 				m.later(m.s.between(time.Second, 20*time.Minute), func() {
 					for _, p := range m.supervisors {
-						if p.job == a.job && node.CompareFences(p.fence, a.fence) == 0 && p.running() && p.trains() {
+						if p.job == a.job && workorder.CompareFences(p.fence, a.fence) == 0 && p.running() && p.trains() {
 							p.save(true)
 						}
 					}

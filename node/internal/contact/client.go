@@ -59,8 +59,6 @@ type Config struct {
 type Client struct {
 	cfg     Config
 	relayed atomic.Bool
-	// mayAskForFolded is set while the last response was of a cluster that folds counts.
-	mayAskForFolded atomic.Bool
 }
 
 // New returns a client that starts with the direct route.

@@ -8,14 +8,10 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// foldedCountsLevel is the feature level from which controllers know SyncRequest.takes_folded_counts.
-const foldedCountsLevel = 10
-
 // sync makes one call. The response has the steps' tasks_per_node, whether or not they came folded.
 func (c *Client) sync(ctx context.Context, route Route, address string, request *nodev1.SyncRequest) (*nodev1.SyncResponse, error) {
-	request.TakesFoldedCounts = c.mayAskForFolded.Load()
+	request.TakesFoldedCounts = true
 	response, err := route.Sync(ctx, address, request)
-	c.mayAskForFolded.Store(response.GetFeatureLevel() >= foldedCountsLevel)
 	if err != nil {
 		return nil, err
 	}

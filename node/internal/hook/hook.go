@@ -75,9 +75,6 @@ type Step struct {
 // IsScript reports whether the step is the job's batch script.
 func (s Step) IsScript() bool { return s.ID == environ.BatchStep }
 
-// TrainingStepsLevel is the feature level from which controllers judge a script by what it has trained and saved.
-const TrainingStepsLevel = 11
-
 // Name tells one placement of an attempt from all others. Files in the agent's directory have this name.
 func Name(job uint32, fence *apiv1.Fence) string {
 	return fmt.Sprintf("%d.%d.%d.%d", job, fence.GetAttempt(), fence.GetPlacement(), fence.GetIncarnation())

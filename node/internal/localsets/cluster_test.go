@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -47,7 +48,7 @@ func must(t testing.TB, err error) {
 }
 
 func newGang(t testing.TB, size int) *gang {
-	g := &gang{t: t, limitMB: 1, level: featuresLevel, patience: time.Minute}
+	g := &gang{t: t, limitMB: 1, level: workorder.Level13 - 1, patience: time.Minute}
 	for range size {
 		g.nodes = append(g.nodes, g.newNode())
 	}

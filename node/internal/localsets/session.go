@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/node/workorder"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -24,10 +25,6 @@ import (
 const retryFirst, retryMost = 20 * time.Millisecond, 2 * time.Second
 
 const (
-	// featuresLevel is the feature level from which controllers know of branches, replicated sets and slow fetches.
-	featuresLevel = 10
-	// retriesLevel is the feature level from which a restart waits for a part that cannot be read.
-	retriesLevel = 13
 	// maxElection bounds the wait for a fetch that trickles: 180 GB at 100 MB/s.
 	maxElection = 30 * time.Minute
 	// announceEvery bounds the log entries that local checkpoints cost.
@@ -53,10 +50,8 @@ func (a Attempt) isRunning() bool {
 	return a.Order.GetWant() == nodev1.WorkState_WORK_STATE_RUNNING
 }
 
-func (a Attempt) hasFeatures() bool { return a.Order.GetFeatureLevel() >= featuresLevel }
-
 // retries reports whether the attempt prepares, and waits a while for a part that cannot be read or fetched.
-func (a Attempt) retries() bool { return !a.isRunning() && a.Order.GetFeatureLevel() >= retriesLevel }
+func (a Attempt) retries() bool { return !a.isRunning() && workorder.HasLevel13(a.Order) }
 
 // resumed is the set from which a running attempt has started; the zero value if none.
 func (a Attempt) resumed() setID {
@@ -151,7 +146,7 @@ func (s *session) run(ctx context.Context, previous <-chan struct{}) {
 	case s.coordinator == nil:
 	case !s.isRunning():
 		helper.Go(func() { s.limitElection(ctx) })
-	case s.hasFeatures() && s.manager.Replicated != nil:
+	case s.manager.Replicated != nil:
 		helper.Go(func() { s.announceSets(ctx) })
 	}
 	<-previous
@@ -320,7 +315,7 @@ func (s *session) commit(ctx context.Context, request *nodev1.CommitLocalRequest
 		return false, err
 	}
 	p := &nodev1.LocalPart{Attempt: request.Attempt, Step: request.Step, Slot: s.slot(), Slots: s.Slots, SaveTime: timestamppb.New(clustertime.Now())}
-	if err := store.commit(request.Directory, p, request.MayGoBack && s.hasFeatures()); err != nil {
+	if err := store.commit(request.Directory, p, request.MayGoBack); err != nil {
 		return false, err
 	}
 	if isNew := slices.Contains(store.list(), p); isNew {

@@ -28,7 +28,7 @@ const (
 // fetch copies the part of a plan, over the fastest network that works.
 func (s *session) fetch(ctx context.Context, plan *nodev1.LocalPlan) (err error) {
 	var hasProgressed atomic.Bool
-	if !s.isRunning() && s.hasFeatures() {
+	if !s.isRunning() {
 		var announcer sync.WaitGroup
 		defer announcer.Wait()
 		ctx, stop := context.WithCancel(ctx)

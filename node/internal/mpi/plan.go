@@ -44,16 +44,8 @@ type Request struct {
 	Supervisor string
 }
 
-// pmixLevel is level.PMIx, which the agent may not import.
-const pmixLevel = 8
-
-// DefaultType returns the type for steps without --mpi. Below pmixLevel plans must open with the previous release.
-func DefaultType(settings *apiv1.Settings, featureLevel uint32) string {
-	if featureLevel < pmixLevel {
-		return "none"
-	}
-	return cmp.Or(settings.GetMpiDefault(), "pmix")
-}
+// DefaultType returns the type for steps without --mpi.
+func DefaultType(settings *apiv1.Settings) string { return cmp.Or(settings.GetMpiDefault(), "pmix") }
 
 // Plan returns the process manager that a step asks for, or nil if it asks for none. Every error is the user's fault.
 func Plan(r Request) (*supervisorv1.ProcessManager, error) {

@@ -6,25 +6,23 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-func TestTheDefaultTypeAppliesFromItsFeatureLevelOn(t *testing.T) {
+func TestTheDefaultTypeAppliesToStepsThatNameNone(t *testing.T) {
 	secret := []string{secretVariable + "=0123456789abcdef"}
 	for _, c := range []struct {
 		name, setting, asked string
-		level                uint32
 		environment          []string
 		wantPMI, wantPMIx    bool
 	}{
-		{name: "no setting", level: 8, environment: secret, wantPMI: true, wantPMIx: true},
-		{name: "an earlier level", level: 7, environment: secret},
-		{name: "an srun that sends no secret", level: 8},
-		{name: "the site's pmi2", setting: "pmi2", level: 8, environment: secret, wantPMI: true},
-		{name: "the site's none", setting: "none", level: 8, environment: secret},
-		{name: "the step's none", asked: "none", level: 8, environment: secret},
-		{name: "the step's pmix", setting: "none", asked: "pmix", level: 8, environment: secret, wantPMI: true, wantPMIx: true},
+		{name: "no setting", environment: secret, wantPMI: true, wantPMIx: true},
+		{name: "an srun that sends no secret"},
+		{name: "the site's pmi2", setting: "pmi2", environment: secret, wantPMI: true},
+		{name: "the site's none", setting: "none", environment: secret},
+		{name: "the step's none", asked: "none", environment: secret},
+		{name: "the step's pmix", setting: "none", asked: "pmix", environment: secret, wantPMI: true, wantPMIx: true},
 	} {
 		manager, err := Plan(Request{
 			Order: mpiOrder(0, []uint32{1, 1}, 0), Options: &apiv1.TaskOptions{Mpi: c.asked}, Environment: c.environment,
-			Default: DefaultType(&apiv1.Settings{MpiDefault: c.setting}, c.level),
+			Default: DefaultType(&apiv1.Settings{MpiDefault: c.setting}),
 		})
 		wantOnDemand := c.wantPMI && c.asked == ""
 		if err != nil || (manager != nil) != c.wantPMI || (manager.GetPmix() != nil) != c.wantPMIx || manager.GetOnDemand() != wantOnDemand {

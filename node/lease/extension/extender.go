@@ -15,10 +15,6 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 )
 
-// FeatureLevel is the first at which the leader asks the witnesses before it fences a node. The agent does not import the package
-// that names the levels; a test compares the two.
-const FeatureLevel = 9
-
 // keepOpenInterval is the longest pause between calls to a witness. Agents close a connection that is idle for ten minutes.
 const keepOpenInterval = 8 * time.Minute
 

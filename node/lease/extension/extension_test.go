@@ -11,12 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
-
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/node/lease/witness"
 	"github.com/muster-hpc/muster/ops/host/wake"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
 var instance = &apiv1.Instance{BootId: "boot", Nonce: "1"}
@@ -102,12 +100,6 @@ func (r *rig) Extend(ctx context.Context, address string, request *nodev1.Extend
 		return nil, ctx.Err()
 	}
 	return &nodev1.ExtendResponse{Witness: address, Agreed: agreed}, err
-}
-
-func TestTheAgentKnowsTheFeatureLevelOfWitnesses(t *testing.T) {
-	if FeatureLevel != level.Witnesses {
-		t.Errorf("FeatureLevel is %d, not %d", FeatureLevel, level.Witnesses)
-	}
 }
 
 func TestAnOutageCostsAQuorumOfCallsForEachRound(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"slices"
-	"sync"
 	"syscall"
 	"time"
 
@@ -30,24 +29,6 @@ func (b *Book) Named(names []string) []*nodev1.Peer {
 		}
 	}
 	return named
-}
-
-// Unreachable returns those of the named nodes in the book to whose agent address the network has no path, in the order of the book.
-func (b *Book) Unreachable(ctx context.Context, dialer Dialer, names []string) []string {
-	ctx, cancel := context.WithTimeout(ctx, pathTimeout)
-	defer cancel()
-	peers := b.Named(names)
-	found := make([]string, len(peers))
-	var dials sync.WaitGroup
-	for i, peer := range peers {
-		dials.Go(func() {
-			if connect(ctx, dialer, peer.GetAddresses()[0]) == silent {
-				found[i] = peer.GetName()
-			}
-		})
-	}
-	dials.Wait()
-	return slices.DeleteFunc(found, func(name string) bool { return name == "" })
 }
 
 func isNetworkFault(err error) bool {

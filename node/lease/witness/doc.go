@@ -4,7 +4,7 @@
 //   - A node without a lease asks its witnesses for an extension of its fencing deadline (NextRound, Round). A witness records each
 //     extension and reports it to the leader (Register). These have no I/O or clock of their own: agents, simulated agents and the
 //     tests in virtual time all run them.
-//   - A node without witnesses, as below feature level 9, polls its peers instead (GoOn, Decide). It keeps running only while so many
+//   - A node without witnesses polls its peers instead (GoOn, Decide). It keeps running only while so many
 //     peers have no lease that the leader fences no node.
 //   - Reach probes a silent node for the leader. A refused connection says nothing about a node; only an answer does.
 //

@@ -14,6 +14,6 @@
 //   - A divergence is reported once, however many files show it (failures.go). Reading goes on after it.
 //   - Each round makes at most one report of progress, and no line of output leaves the package.
 //
-// It is called by package jobwatch, and ends nothing itself. The agent also uses its search for every step, to know
+// It is called by package watch, and ends nothing itself. The agent also uses its search for every step, to know
 // where the first error may be (redirections.go).
 package joblog

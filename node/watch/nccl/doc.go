@@ -5,6 +5,6 @@
 //     job of the same user can listen on the same port, and would answer some of the connections.
 //   - The answer is the job's data. Its size and its time are bounded, and only numbers are taken from it.
 //
-// A query can crash a sound job, as it does with NCCL 2.26 while a communicator is set up. So package jobwatch asks only
+// A query can crash a sound job, as it does with NCCL 2.26 while a communicator is set up. So package watch asks only
 // after the verdict that a job hangs.
 package nccl

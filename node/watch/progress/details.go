@@ -42,8 +42,7 @@ func (b *beats) announce(now time.Duration, step uint64, silence time.Duration) 
 	}
 }
 
-// HearDetails takes in a heartbeat's loss, loaded step and silence. It precedes HearTraining and Hear. The controllers must
-// have feature level 11.
+// HearDetails takes in a heartbeat's loss, loaded step and silence. It precedes HearTraining and Hear.
 func (w *Watch) HearDetails(name string, beat *nodev1.HeartbeatRequest) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

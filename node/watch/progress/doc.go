@@ -10,7 +10,7 @@
 //   - A node does not report what another node reports already.
 //   - A heartbeat costs a map entry: nothing is written for it, unless it announces a silence or ends one.
 //
-// It is called by package jobwatch. It ends nothing: it reports, and the controllers decide. TryLog is for
+// It is called by package watch. It ends nothing: it reports, and the controllers decide. TryLog is for
 // `muster policy try`.
 //
 // It is not meant for other programs.

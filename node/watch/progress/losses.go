@@ -42,7 +42,7 @@ func (w *Watch) tendLosses(a Attempt) {
 	}
 }
 
-// HearLosses takes in losses, which may be nil, for the next report. The controllers must have feature level 12.
+// HearLosses takes in losses, which may be nil, for the next report.
 func (w *Watch) HearLosses(name string, more *apiv1.LossRange) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -52,8 +52,7 @@ func (t *training) tell(p *logv1.Progressed) {
 	p.HasTrained, p.FirstSteps, t.isUntold = t.isUntold, slices.Clone(t.firstSteps), false
 }
 
-// HearTraining takes in that a sign of progress is one of training. step is 0 if it is not known. The controllers must
-// have feature level 11.
+// HearTraining takes in that a sign of progress is one of training. step is 0 if it is not known.
 func (w *Watch) HearTraining(name string, step uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -62,7 +61,7 @@ func (w *Watch) HearTraining(name string, step uint64) {
 	}
 }
 
-// HearFiniteLoss takes in that a training had not diverged at a step. The controllers must have feature level 11.
+// HearFiniteLoss takes in that a training had not diverged at a step.
 func (w *Watch) HearFiniteLoss(name string, loss *apiv1.FiniteLoss) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -11,5 +11,5 @@
 //   - Of a job's memory only checksums are kept, and no message quotes anything of the job but a process id and the name
 //     of a shared library.
 //
-// Package jobwatch calls it. It ends nothing, and leaves it to its caller how long a job may stand still.
+// Package watch calls it. It ends nothing, and leaves it to its caller how long a job may stand still.
 package worksigns
