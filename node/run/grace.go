@@ -10,8 +10,3 @@ import (
 func (h *Handle) AnnounceGrace(ctx context.Context, grace *supervisorv1.Grace) (*supervisorv1.StepState, error) {
 	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Grace{Grace: grace}})
 }
-
-// End is Terminate with all fields of the order. Older supervisors take its grace and its sentence alone.
-func (h *Handle) End(ctx context.Context, order *supervisorv1.Terminate) (*supervisorv1.StepState, error) {
-	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Terminate{Terminate: order}})
-}

@@ -129,12 +129,11 @@ func (h *Handle) Deliver(ctx context.Context, signal *supervisorv1.Signal) (*sup
 	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Signal{Signal: signal}})
 }
 
-// Terminate ends the step: TERM, KILL after the grace (rounded up to milliseconds; 0: KILL at once). Repeated with a
-// shorter grace it ends sooner, never later. The sentence goes to the first task's standard error as a line, once.
-// A step that was not started ends without one.
-func (h *Handle) Terminate(ctx context.Context, grace time.Duration, sentence string) (*supervisorv1.StepState, error) {
-	ms := uint32((max(grace, 0) + time.Millisecond - 1) / time.Millisecond)
-	return h.End(ctx, &supervisorv1.Terminate{GraceMs: ms, Sentence: sentence})
+// End ends the step: TERM, then KILL after the order's grace (0: KILL at once). Repeated with a shorter grace it ends sooner, never
+// later. The order's message goes to the first task's standard error as a line, once. A step that was not started ends without one.
+// Older supervisors take the grace and the message alone.
+func (h *Handle) End(ctx context.Context, order *supervisorv1.Terminate) (*supervisorv1.StepState, error) {
+	return h.call(ctx, &supervisorv1.Request{Verb: &supervisorv1.Request_Terminate{Terminate: order}})
 }
 
 // SetTiming replaces the time limit, measured from the start of the tasks (0 means none), and the signals before the limit.
