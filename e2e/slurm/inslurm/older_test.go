@@ -22,15 +22,16 @@ func TestHeavyARunOfAReleaseBelowTheLowestLevelContinues(t *testing.T) {
 	s := startSite(t, slurmpeer.Config{Nodes: 3, Accounting: true})
 	s.inRepository("mkdir -p $PREFIX/bin && cp " + old + "/muster " + old + "/muster-* $PREFIX/bin")
 	s.write("save.sbatch", saver)
-	const submit = "sbatch --parsable -N3 --exclusive --time=30 --no-kill --wrap 'muster start save.sbatch & echo $! >pid; wait $!; echo exit $?'"
+	const submit = `sbatch --parsable -N3 --exclusive --time=30 --no-kill \
+		--wrap 'muster start save.sbatch & until rm stop 2>/dev/null; do sleep 0.1; done; kill $!; wait $!; echo exit $?'`
 	first := s.run(submit)
 	s.awaitOutput(first, "version 1 from step 0")
-	s.run("kill $(cat pid)")
+	s.run("touch stop")
 	s.awaitOutput(first, "^exit 75$")
 	s.await("squeue -h | wc -l", "^0$")
 
 	s.inRepository("rm $PREFIX/bin/*")
 	s.copyPrograms()
 	s.expect(s.run("muster attach save.muster squeue -h -o %i"), "^5001001$")
-	s.awaitOutput(s.run(submit), "(?s)now at feature level 12.*job 5001001 again.*version 1 from step 100")
+	s.awaitOutput(s.run(submit), "(?s)feature level was raised.*job 5001001 again.*version 1 from step 100")
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/muster-hpc/muster/cmd/internal/host/disaster"
 	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -92,7 +93,7 @@ func (h *host) startCopy() (addresses []string, _ error) {
 		}
 		controllers, addresses = append(controllers, c), append(addresses, c.API)
 	}
-	if _, err := raiseOldState(runDir(h.localDir)); err != nil {
+	if _, err := disaster.RaiseAll(controllerDirs(h.localDir)); err != nil {
 		return nil, err
 	}
 	for _, c := range controllers {

@@ -141,6 +141,13 @@ type controller struct {
 
 func controllerName(index int) string { return fmt.Sprintf("c%d", index+1) }
 
+func controllerDirs(stateDir string) (dirs []string) {
+	for i := range controllerCount {
+		dirs = append(dirs, filepath.Join(stateDir, controllerName(i)))
+	}
+	return dirs
+}
+
 // planController chooses free ports, so that several clusters can share the machine.
 func planController(index int, address string, ports *startcheck.Ports) (controller, error) {
 	addresses, err := ports.Choose(address, 3)

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/host/disaster"
 	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pki/enroll"
@@ -81,10 +81,10 @@ func Start(ctx context.Context, o Options) (exitCode int, err error) {
 	if c.record, err = c.succeedLastAllocation(ctx, dir); err != nil {
 		return 0, err
 	}
-	if isRaised, err := raiseOldState(dir); err != nil {
+	if isRaised, err := disaster.RaiseAll(controllerDirs(string(dir))); err != nil {
 		return 0, err
 	} else if isRaised {
-		say("an older release has written %s; its state is now at feature level %d, and c1 to c3 there keep the old files", dir, level.Min)
+		say("an older release has written %s; its feature level was raised, and c1 to c3 there keep the old files", dir)
 	}
 	if c.host, err = newLoginHost(dir); err != nil {
 		return 0, err

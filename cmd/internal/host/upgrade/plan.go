@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
@@ -64,8 +63,6 @@ func (c Cluster) Next(goal Goal) (Step, error) {
 	stages := []func(Goal) (Step, error){c.nextController, c.nextAgents}
 	if goal.Rollback {
 		slices.Reverse(stages)
-	} else if err := level.CheckRunnable(c.Level); err != nil {
-		return Step{}, err
 	}
 	for _, stage := range stages {
 		step, err := stage(goal)

@@ -2,7 +2,6 @@ package upgrade
 
 import (
 	"fmt"
-	"github.com/muster-hpc/muster/fsm/level"
 	"slices"
 	"strings"
 	"testing"
@@ -10,11 +9,11 @@ import (
 
 // oldCluster has healthy members of release "old", each on a machine of its own. c1 leads.
 func oldCluster(controllers, nodes int) Cluster {
-	c := Cluster{Level: level.Min}
+	c := Cluster{Level: 12}
 	for i := 1; i <= controllers; i++ {
 		name := fmt.Sprint("c", i)
 		c.Controllers = append(c.Controllers, Controller{
-			Member: Member{Name: name, Host: name, Version: "old"}, ID: "id-" + name, Voter: true, Leader: i == 1, SupportedLevel: level.Min})
+			Member: Member{Name: name, Host: name, Version: "old"}, ID: "id-" + name, Voter: true, Leader: i == 1, SupportedLevel: 12})
 	}
 	for i := 1; i <= nodes; i++ {
 		name := fmt.Sprint("n", i)
@@ -108,17 +107,17 @@ func TestStepsComeInASafeOrder(t *testing.T) {
 
 func TestRollbackIsRefusedOnceTheLevelWasRaised(t *testing.T) {
 	c := oldCluster(3, 0)
-	c.Controllers[1].Version, c.Controllers[1].SupportedLevel = "new", level.Max
+	c.Controllers[1].Version, c.Controllers[1].SupportedLevel = "new", 13
 	if err := c.CheckRollback("old"); err != nil {
 		t.Errorf("midway: %v", err)
 	}
 	for i := range c.Controllers {
-		c.Controllers[i].Version, c.Controllers[i].SupportedLevel = "new", level.Max
+		c.Controllers[i].Version, c.Controllers[i].SupportedLevel = "new", 13
 	}
 	if err := c.CheckRollback("old"); err != nil {
 		t.Errorf("before finalizing: %v", err)
 	}
-	c.Level = level.Max
+	c.Level = 13
 	if c.CheckRollback("old") == nil {
 		t.Error("a rollback is allowed after finalizing")
 	}
@@ -136,16 +135,5 @@ func TestFinalizingNeedsEveryRunningMemberOnOneRelease(t *testing.T) {
 		if got := fmt.Sprint(c.CheckFinalize()); !strings.Contains(got, want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
-	}
-}
-
-func TestAnUpgradeFromBelowTheLowestLevelIsRefusedButNoRollback(t *testing.T) {
-	c := oldCluster(3, 1)
-	c.Level = level.Min - 1
-	if _, err := c.Next(Goal{Version: "new"}); err == nil || !strings.Contains(err.Error(), "raise-level") {
-		t.Errorf("an upgrade: %v", err)
-	}
-	if _, err := c.Next(Goal{Version: "older", Rollback: true}); err != nil {
-		t.Errorf("a rollback: %v", err)
 	}
 }

@@ -222,6 +222,9 @@ func rollOut(ctx context.Context, a *cli.App, r *rollout) error {
 	}
 	a.Patient = true
 	return withUpgradeState(ctx, a, func(api apiv1connect.ClusterServiceClient, cluster upgrade.Cluster) error {
+		if err := level.CheckRunnable(cluster.Level); err != nil && !r.goal.Rollback {
+			return err
+		}
 		if r.goal.Rollback && !r.sameLevel {
 			if err := cluster.CheckRollback(r.goal.Version); err != nil {
 				return err

@@ -27,8 +27,9 @@ func TestAnOrderAllocatesAlikeInAnyGang(t *testing.T) {
 		v, known := wideGang(nodes), NewGangs()
 		return testing.AllocsPerRun(10, func() { desired(v, nodes, known) })
 	}
-	if narrow, wide := allocations(8), allocations(4096); wide > narrow {
-		t.Errorf("%v allocations for one of 8 nodes, %v for one of 4,096", narrow, wide)
+	// Both have three watched peers, and node numbers that the fake view allocates to format.
+	if narrow, wide := allocations(512), allocations(4096); wide > narrow {
+		t.Errorf("%v allocations for one of 512 nodes, %v for one of 4,096", narrow, wide)
 	}
 }
 

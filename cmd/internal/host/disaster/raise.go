@@ -1,4 +1,4 @@
-package personal
+package disaster
 
 import (
 	"fmt"
@@ -8,13 +8,10 @@ import (
 	"github.com/muster-hpc/muster/fsm/replica"
 )
 
-// raiseOldState raises the stopped controllers below stateDir if an older release has left them below level.Min. The one with the
-// newest log is raised, and the others copy its state when they start. All keep their old files. It may be interrupted and repeated.
-func raiseOldState(stateDir runDir) (isRaised bool, _ error) {
-	var dirs []string
-	for i := range controllerCount {
-		dirs = append(dirs, stateDir.path(controllerName(i)))
-	}
+// RaiseAll raises the data directories of all controllers of a stopped cluster, if an older release has left one below level.Min. The
+// newest log is raised, and the other controllers copy its state when they start. All keep their old files. It may be interrupted and
+// repeated.
+func RaiseAll(dirs []string) (isRaised bool, _ error) {
 	if !slices.ContainsFunc(dirs, func(dir string) bool { return replica.CheckLevel(dir) != nil }) {
 		return false, nil
 	}
@@ -30,7 +27,7 @@ func raiseOldState(stateDir runDir) (isRaised bool, _ error) {
 		}
 	}
 	if newest == "" {
-		return false, fmt.Errorf("no controller's state in %s can be read", stateDir)
+		return false, fmt.Errorf("no controller's state can be read in %v", dirs)
 	}
 	raised := survivors[newest]
 	delete(survivors, newest)
