@@ -32,6 +32,6 @@ func TestHeavyARunOfAReleaseBelowTheLowestLevelContinues(t *testing.T) {
 
 	s.inRepository("rm $PREFIX/bin/*")
 	s.copyPrograms()
-	s.expect(s.run("muster attach save.muster squeue -h -o %i"), "^5001001$")
+	s.expect(s.run("muster attach save.muster sacct -nXP -j 5001001 -o jobid"), "^5001001$")
 	s.awaitOutput(s.run(submit), "(?s)feature level was raised.*job 5001001 again.*version 1 from step 100")
 }
