@@ -2,9 +2,11 @@ package fsm
 
 import (
 	"encoding/gob"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
@@ -37,9 +39,13 @@ func TestReleasedLevelsAnswerAsTheReleaseDid(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found %d recordings: %v", len(files), err)
 	}
+	textless, err := os.ReadFile("testdata/digests_without_text.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, name := range files {
 		for _, log := range readAnswers(t, name) {
-			if err := replayRecorded(log); err != nil {
+			if err := replayRecorded(log, string(textless)); err != nil {
 				t.Errorf("%s, log of %s: %v", name, log.Name, err)
 			}
 		}
@@ -65,8 +71,9 @@ func readAnswers(t testing.TB, name string) []recordedLog {
 	return logs
 }
 
-// replayRecorded returns the first difference from the recording.
-func replayRecorded(log recordedLog) error {
+// replayRecorded returns the first difference from the recording, message text aside. While the digest covers text, only the
+// answers are compared; a log that ends so must then have its line in textless.
+func replayRecorded(log recordedLog, textless string) error {
 	m := New()
 	for i, entry := range log.Entries {
 		index := uint64(i) + 1
@@ -74,22 +81,25 @@ func replayRecorded(log recordedLog) error {
 		if err != nil {
 			return err
 		}
-		mayBeReworded := m.s.Level() >= level.DigestWithoutText
 		for ordinal, got := range results {
 			want := &logv1.Result{}
 			if err := proto.Unmarshal(entry.Results[ordinal], want); err != nil {
 				return err
 			}
-			if mayBeReworded {
-				got, want = withoutText(got), withoutText(want)
-			}
-			if !proto.Equal(got, want) {
+			if !proto.Equal(withoutText(got), withoutText(want)) {
 				return fmt.Errorf("entry %d is answered {%v}; the release answered {%v}", index, got, want)
 			}
 		}
-		if m.Digest() != entry.Digest {
+		if m.s.Level() >= level.DigestWithoutText && m.Digest() != entry.Digest {
 			return fmt.Errorf("entry %d leaves another state than in the release; its last command is {%v}", index, m.cmd)
 		}
+	}
+	if m.s.Level() >= level.DigestWithoutText {
+		return nil
+	}
+	recorded := log.Entries[len(log.Entries)-1].Digest
+	if !strings.Contains(textless, fmt.Sprintf("%016x %016x\n", recorded, digestWithoutText(m))) {
+		return errors.New("it ends in another state than in the release")
 	}
 	return nil
 }

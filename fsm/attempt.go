@@ -80,7 +80,7 @@ func (m *Machine) startAttempt(c *logv1.StartAttempt) *logv1.Result {
 	for before := range m.s.Unconcluded(c.JobId) {
 		if before.Number < a.Number {
 			return txn.Refused(txn.Refuse("ATTEMPT_UNACCOUNTED", txn.JobSubject(c.JobId),
-				"attempt %d of job %d is not accounted for on every node", before.Number, c.JobId))
+				"cleanup of attempt %d of job %d is not confirmed on every node", before.Number, c.JobId))
 		}
 	}
 	if refusal := m.checkPrepared(txn.JobSubject(c.JobId), a.Placement, c.Prepared); refusal != nil {

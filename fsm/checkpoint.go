@@ -53,16 +53,16 @@ func (m *Machine) writer(job uint32, f *apiv1.Fence) (*apiv1.Attempt, *apiv1.Err
 	a := m.s.Attempt(job, f.GetAttempt())
 	switch {
 	case a == nil:
-		return nil, stale("job %d has no attempt %d; a checkpoint is entered by the attempt that wrote it", job, f.GetAttempt())
+		return nil, stale("job %d has no attempt %d; a checkpoint is recorded by the attempt that wrote it", job, f.GetAttempt())
 	case f.Incarnation != 0 && f.Incarnation != a.Fence.Incarnation, f.Placement != 0 && !isToken(a, f.Placement):
 		return nil, staleFence(job, f)
 	case a.StartTime == nil:
 		return nil, stale("attempt %d of job %d was never started; it cannot have written a checkpoint", a.Number, job)
 	case a.State == attemptEnded:
-		return nil, stale("attempt %d of job %d is over and accounted for on every node: what is written in its name now is not resumed from", a.Number, job)
+		return nil, stale("attempt %d of job %d has ended and was cleaned up on every node: its later checkpoints are not used", a.Number, job)
 	}
 	if n := m.s.NodeByName(m.cmd.Principal.VouchedBy); n != nil && hasRunOn(a, n) && !slices.Contains(a.Unaccounted, n.Number) {
-		return nil, stale("attempt %d of job %d is over on node %s: what is written there in its name now is not resumed from", a.Number, job, n.Spec.Name)
+		return nil, stale("attempt %d of job %d has ended on node %s: its later checkpoints from that node are not used", a.Number, job, n.Spec.Name)
 	}
 	return a, nil
 }

@@ -415,7 +415,7 @@ func (m *Machine) letGo(job *apiv1.Job, begin *timestamppb.Timestamp) {
 func (m *Machine) neverStarts(job *apiv1.Job, what string) {
 	if job.Spec.KillOnInvalidDependency {
 		m.changeJob(job, func(s *apiv1.JobStatus) {
-			m.endWaiting(s, jobCancelled, m.standardText("cancelled because what it depends on can't happen any more: "+what))
+			m.endWaiting(s, jobCancelled, "cancelled because its dependency can never be satisfied: "+what)
 			s.Dependency, s.Reason = what, reasonNever
 		})
 		return
@@ -426,7 +426,7 @@ func (m *Machine) neverStarts(job *apiv1.Job, what string) {
 	m.changeJob(job, func(s *apiv1.JobStatus) {
 		s.Dependency = what
 		if s.Reason = standing(s); s.Held == 0 {
-			s.Sentence = m.standardText("what it depends on can't happen any more: cancel it, or change its dependency")
+			s.Sentence = "its dependency can never be satisfied: cancel the job, or change the dependency"
 		}
 	})
 }
@@ -486,7 +486,7 @@ func (m *Machine) setDependency(job *apiv1.Job, c *apiv1.DependencyChange) *apiv
 // stillWaits refuses what can only be changed while a job waits.
 func stillWaits(job *apiv1.Job, why string) *apiv1.ErrorDetail {
 	if job.Status.State != jobPending {
-		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; %s", job.Id, why)
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d is no longer pending; %s", job.Id, why)
 	}
 	return nil
 }

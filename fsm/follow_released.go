@@ -12,13 +12,11 @@ import (
 
 // decideRecovery decides below level.Diagnoses, when the attempt ends.
 func (m *Machine) decideRecovery(job *apiv1.Job, a *apiv1.Attempt, e ending) recovery.Decision {
-	decision := recovery.Decide(recovery.Case{
+	return recovery.Decide(recovery.Case{
 		Spec: job.Spec, Status: job.Status, Settings: m.s.Settings(), Ledger: m.s.Ledger(job.Id), Attempt: a.Number,
 		Failure: e.class, Sentence: e.sentence, Started: a.StartTime != nil, RanS: ranS(a, e.at),
 		IsInferred: e.class == classHardware && e.fault == 0 && len(a.InfrastructureFaults) > 0,
 	})
-	decision.Held = m.standardText(decision.Held)
-	return decision
 }
 
 // adjustToNotice lets an attempt that had a notice keep its nodes, or not, below level.Diagnoses.

@@ -152,7 +152,7 @@ func TestWhatCanNeverBeHadIsRefusedWithNumbers(t *testing.T) {
 	} {
 		spec := batchSpec()
 		spec.Resources = c.asks
-		refusal, _ := ValidateSpec(&r.m.s.View, spec, alice)
+		refusal, _ := admission.ValidateSpec(&r.m.s.View, spec, alice)
 		if refusal == nil {
 			refusal = admission.CheckReach(&r.m.s.View, spec)
 		}

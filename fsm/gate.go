@@ -111,7 +111,7 @@ func (m *Machine) gate(op call, cmd *logv1.Command, term uint64, needs uint32) *
 func authorise(v *View, op call, cmd *logv1.Command) *apiv1.ErrorDetail {
 	p := cmd.GetPrincipal()
 	if p.GetKind() == apiv1.PrincipalKind_PRINCIPAL_KIND_UNSPECIFIED {
-		return txn.Refuse("UNAUTHENTICATED", "principal", "nobody stands behind this command")
+		return txn.Refuse("UNAUTHENTICATED", "principal", "the command has no authenticated caller")
 	}
 	if access.IsLogout(v, cmd) { // whatever its role and its host's trust
 		return nil

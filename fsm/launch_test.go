@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/admission"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -53,7 +54,7 @@ func TestLaunchOptionsAreCheckedWithASentence(t *testing.T) {
 			s.Resources.CpusPerGpu, s.Resources.CpusPerTask, s.Resources.GpusPerNode = 1, 1, 1
 		}, "excludes the other"},
 		{func(s *apiv1.JobSpec) { s.Resources.Overcommit, s.Resources.Ntasks = true, 100 }, ""},
-		{func(s *apiv1.JobSpec) { s.Resources.Ntasks = 100 }, "has room for 8"},
+		{func(s *apiv1.JobSpec) { s.Resources.Ntasks = 100 }, "has capacity for 8"},
 		{func(s *apiv1.JobSpec) { s.Resources.Relative = &relative }, "only a step"},
 		{func(s *apiv1.JobSpec) { s.Resources.TaskNodes = []string{"n1"} }, "only a step"},
 		{func(s *apiv1.JobSpec) { s.NoKill, s.AutomaticRecovery = true, true }, "choose one"},
@@ -63,7 +64,7 @@ func TestLaunchOptionsAreCheckedWithASentence(t *testing.T) {
 		{options(&apiv1.TaskOptions{Distribution: "cyclic:block", Mpi: "pmi2", CpuBind: "verbose,cores", GpuBind: "single:2", Nice: 5}), ""},
 		{options(&apiv1.TaskOptions{CpuBind: "map_cpu:0,1,2", GpuBind: "verbose,mask_gpu:0x1,0x2", TaskProlog: "/p"}), ""},
 		{options(&apiv1.TaskOptions{Distribution: "plane"}), "is not a distribution"},
-		{options(&apiv1.TaskOptions{Mpi: "pmix"}), `no process management interface "pmix"`},
+		{options(&apiv1.TaskOptions{Mpi: "pmix"}), `the MPI type "pmix" is not available`},
 		{options(&apiv1.TaskOptions{CpuBind: "boards"}), "binds to no CPUs"},
 		{options(&apiv1.TaskOptions{CpuBind: "map_cpu:"}), "binds to no CPUs"},
 		{options(&apiv1.TaskOptions{CpuBind: "verbosecores"}), "binds to no CPUs"},
@@ -78,7 +79,7 @@ func TestLaunchOptionsAreCheckedWithASentence(t *testing.T) {
 		s := batchSpec()
 		s.Resources = &apiv1.ResourceRequest{}
 		c.change(s)
-		refusal, _ := ValidateSpec(&r.m.s.View, s, alice)
+		refusal, _ := admission.ValidateSpec(&r.m.s.View, s, alice)
 		if c.want == "" && refusal != nil || c.want != "" && !strings.Contains(refusal.GetSentence(), c.want) {
 			t.Errorf("case %d, %s:\n got %q\nwant %q", i, text(s), refusal.GetSentence(), c.want)
 		}
@@ -94,14 +95,14 @@ func TestProgramsCoverEveryRankOnce(t *testing.T) {
 		spec := runSpec()
 		spec.Resources = &apiv1.ResourceRequest{Ntasks: 4}
 		spec.TaskOptions = &apiv1.TaskOptions{Programs: []*apiv1.RankProgram{{Ranks: ranks, Args: []string{"x"}}}}
-		if refusal, _ := ValidateSpec(&r.m.s.View, spec, alice); !strings.Contains(refusal.GetSentence(), want) || want == "" && refusal != nil {
+		if refusal, _ := admission.ValidateSpec(&r.m.s.View, spec, alice); !strings.Contains(refusal.GetSentence(), want) || want == "" && refusal != nil {
 			t.Errorf("%q: %v", ranks, refusal)
 		}
 	}
 	open := runSpec()
 	open.Resources = &apiv1.ResourceRequest{NodesMin: 1, NodesMax: 2}
 	open.TaskOptions = &apiv1.TaskOptions{Programs: []*apiv1.RankProgram{{Ranks: "0", Args: []string{"x"}}}}
-	if refusal, _ := ValidateSpec(&r.m.s.View, open, alice); refusal.GetReason() != "PROGRAMS_INVALID" {
+	if refusal, _ := admission.ValidateSpec(&r.m.s.View, open, alice); refusal.GetReason() != "PROGRAMS_INVALID" {
 		t.Errorf("an open number of tasks: %v", refusal)
 	}
 	spec := runSpec()

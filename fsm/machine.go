@@ -165,7 +165,6 @@ func (m *Machine) Apply(index, term uint64, entry []byte) ([]*logv1.Result, erro
 			m.stopped = &EntryError{index, i, callOf(cmd).name, err}
 			return nil, m.stopped
 		}
-		m.standardizeResult(results[i])
 		m.noteTerm(index, term, cmd)
 	}
 	return results, nil

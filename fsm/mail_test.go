@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/notify"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/jobmail"
@@ -161,7 +162,7 @@ func TestAJobRunsWithAWarningIfItsMailCannotBeSent(t *testing.T) {
 	for warning, r := range map[string]*rig{"no mail_program": withoutProgram, "--mail-user": mailRig(t)} {
 		spec := mailSpec("END")
 		spec.MailUser = "-Sexpandaddr |id"
-		refusal, warnings := ValidateSpec(r.check(), spec, alice)
+		refusal, warnings := admission.ValidateSpec(r.check(), spec, alice)
 		if refusal != nil || len(warnings) != 1 || !strings.Contains(warnings[0], warning) {
 			t.Errorf("got %v and %q, want a warning about %s", refusal, warnings, warning)
 		}

@@ -274,9 +274,9 @@ func (m *Machine) fenceAttempt(f *logv1.FenceNode, n *apiv1.Node) *logv1.Result 
 		selfFences := m.s.Job(f.JobId).Spec.AutomaticRecovery || FenceDelayOn(a, n) > 0
 		switch {
 		case f.PoweredOff || !selfFences && !NeverStartsOn(&m.s.View, a, n.Number):
-			return txn.Refused(txn.Refuse("ATTEMPT_GOES_ON", subject, "job %d does not stop itself without a lease: node %s must account for it", f.JobId, n.Spec.Name))
+			return txn.Refused(txn.Refuse("ATTEMPT_GOES_ON", subject, "job %d does not self-fence: node %s must confirm its cleanup", f.JobId, n.Spec.Name))
 		case index >= 0 && (a.State == attemptPreparing || a.State == attemptRunning):
-			return txn.Refused(txn.Refuse("ATTEMPT_LIVE", subject, "attempt %d of job %d has not ended; it is ended before it is accounted for", a.Number, f.JobId))
+			return txn.Refused(txn.Refuse("ATTEMPT_LIVE", subject, "attempt %d of job %d has not ended, so its cleanup cannot be confirmed", a.Number, f.JobId))
 		case h.epoch > f.Epoch:
 			return txn.Refused(txn.Refuse("NODE_EPOCH", subject, "attempt %d of job %d was placed on node %s in epoch %d, not by %d", a.Number, f.JobId,
 				n.Spec.Name, h.epoch, f.Epoch))
@@ -359,7 +359,7 @@ func (m *Machine) updateNodes(op *logv1.UpdateNodes) *logv1.Result {
 		return txn.Refused(txn.Refuse("CHANGE_MISSING", "change", "the request does not say what to do with the nodes"))
 	}
 	if needsReason && r.Reason == "" {
-		return txn.Refused(txn.Refuse("REASON_MISSING", "reason", "say why: a reason is shown to everybody who asks about the node"))
+		return txn.Refused(txn.Refuse("REASON_MISSING", "reason", "a reason is required; it is shown in node listings"))
 	}
 	if refusal := bounds.CheckText("reason", r.Reason, bounds.MaxNameBytes); refusal != nil {
 		return txn.Refused(refusal)

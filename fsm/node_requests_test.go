@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/admission"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -71,7 +72,7 @@ func TestAJobWithAMinimumGetsWhatItsPartitionAllows(t *testing.T) {
 	}
 	for _, wrong := range []struct{ limitS, minS uint32 }{{3600, 1860}, {600, 660}} {
 		spec.TimeLimitS, spec.TimeMinS = wrong.limitS, wrong.minS
-		if refusal, _ := ValidateSpec(r.check(), spec, alice); refusal.GetReason() != "TIME_LIMIT_INVALID" {
+		if refusal, _ := admission.ValidateSpec(r.check(), spec, alice); refusal.GetReason() != "TIME_LIMIT_INVALID" {
 			t.Errorf("%+v: %v", wrong, refusal)
 		}
 	}

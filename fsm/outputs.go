@@ -28,7 +28,7 @@ func (m *Machine) publishOutputs(p *logv1.PublishOutputs) *logv1.Result {
 		return txn.Refused(txn.Refuse("JOB_NOT_RUNNING", txn.JobSubject(job.Id), "job %d does not run; only a running job publishes outputs", job.Id))
 	case p.Attempt != 0 && p.Attempt != a.Number:
 		return txn.Refused(txn.Refuse("FENCE_STALE", txn.JobSubject(job.Id),
-			"attempt %d of job %d is over, and what it published is forgotten: attempt %d runs", p.Attempt, job.Id, a.Number))
+			"attempt %d of job %d has ended and its results were discarded: attempt %d is running", p.Attempt, job.Id, a.Number))
 	}
 	more := p.Json
 	if p.JsonBlob != "" {

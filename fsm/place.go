@@ -122,14 +122,14 @@ func (m *Machine) checkPlacing(p *logv1.Place, job *apiv1.Job, current *apiv1.At
 	early := beginsEarly(job, current)
 	switch {
 	case job.Status.State != jobPending && !early:
-		return txn.Refuse("JOB_NOT_PENDING", subject, "job %d does not wait any more", job.Id)
+		return txn.Refuse("JOB_NOT_PENDING", subject, "job %d is no longer pending", job.Id)
 	case job.Status.Held != 0:
 		return txn.Refuse("JOB_HELD", subject, "job %d is held", job.Id)
 	case p.Attempt != job.Status.Attempt+1 || p.PlacementNumber != 1:
 		return txn.Refuse("ATTEMPT_STALE", subject, "job %d has had %d attempts; attempt %d, placement %d cannot follow",
 			job.Id, job.Status.Attempt, p.Attempt, p.PlacementNumber)
 	case current != nil && current.State != attemptEnded && !early:
-		return txn.Refuse("ATTEMPT_UNACCOUNTED", subject, "attempt %d of job %d is not accounted for on every node", current.Number, job.Id)
+		return txn.Refuse("ATTEMPT_UNACCOUNTED", subject, "cleanup of attempt %d of job %d is not confirmed on every node", current.Number, job.Id)
 	case state.Ended(job.Status.State):
 		return txn.Refuse("JOB_ENDED", subject, "job %d has ended", job.Id)
 	case len(p.Unprepared) > 0:
@@ -281,7 +281,7 @@ func (c *placementCheck) node(number, epoch uint32, g *apiv1.NodeGroup) *apiv1.E
 	case c.seen[number]:
 		return txn.Refuse("PLACEMENT_INVALID", subject, "node %s is in the placement twice", name)
 	case c.spares && stays:
-		return txn.Refuse("NODE_UNACCOUNTED", subject, "node %s has not accounted for the placement that it leaves; it cannot be a spare yet", name)
+		return txn.Refuse("NODE_UNACCOUNTED", subject, "node %s has not confirmed cleanup of the placement that it leaves; it cannot be a spare yet", name)
 	case n.State != nodeUp:
 		return txn.Refuse("NODE_DOWN", subject, "node %s is down", name)
 	case n.Drain && !stays: // What is on a drained node stays there.
@@ -291,7 +291,7 @@ func (c *placementCheck) node(number, epoch uint32, g *apiv1.NodeGroup) *apiv1.E
 	case n.Untested && !stays && c.kept[number] == nil: // What a job keeps is known to be good for it.
 		return txn.Refuse("NODE_UNTESTED", subject, "hardware of node %s failed; it gets no new work until its checks have run", name)
 	case c.busy[number]:
-		return txn.Refuse("NODE_UNACCOUNTED", subject, "node %s has not accounted for an earlier attempt of the job", name)
+		return txn.Refuse("NODE_UNACCOUNTED", subject, "node %s has not confirmed cleanup of an earlier attempt of the job", name)
 	case c.own != nil && isUnprepared(c.own, number):
 		return txn.Refuse("NODE_UNPREPARED", subject, "node %s could not prepare this attempt before", name)
 	case n.Epoch != epoch:
@@ -335,7 +335,7 @@ func (c *placementCheck) free(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDet
 		key := state.PackAttempt(c.own.JobId, c.own.Number)
 		if held, _ := holding(c.own, n.Number); held != nil {
 			if held.leftover {
-				return txn.Refuse("NODE_UNACCOUNTED", subject, "node %s has not accounted for an earlier placement of this attempt", name)
+				return txn.Refuse("NODE_UNACCOUNTED", subject, "node %s has not confirmed cleanup of an earlier placement of this attempt", name)
 			}
 			cpus, gpus, memory = shape.Without(cpus, held.cpus), shape.Without(gpus, held.gpus), memory-held.memory
 			gres = shape.GresWithout(gres, held.gres)

@@ -82,12 +82,12 @@ func (m *Machine) checkVictim(a *apiv1.Attempt, by uint32, suspended bool) *apiv
 	y := rules.Yield(a)
 	switch {
 	case rules.Left(job) == 0:
-		return txn.Refuse("PREEMPTION_BUDGET", txn.JobSubject(by), "%d GPU-hours of others were ended for job %d, which made no progress since; it waits for free nodes",
+		return txn.Refuse("PREEMPTION_BUDGET", txn.JobSubject(by), "%d GPU-hours of other jobs were preempted for job %d, which has made no progress since; it waits for free nodes",
 			job.Status.PreemptedGpuS/3600, by)
 	case y == nil || y.Suspends != suspended || !y.To(rules.Outranked(job, y), Enterable(&m.s.View, book, job)):
-		return txn.Refuse("PREEMPTION_FORBIDDEN", subject, "job %d does not make way for job %d", a.JobId, by)
+		return txn.Refuse("PREEMPTION_FORBIDDEN", subject, "job %d cannot be preempted by job %d", a.JobId, by)
 	case m.now().Seconds < y.From:
-		return txn.Refuse("PREEMPTION_EXEMPT", subject, "job %d does not make way before %s", a.JobId, txn.FormatTime(y.From))
+		return txn.Refuse("PREEMPTION_EXEMPT", subject, "job %d cannot be preempted before %s", a.JobId, txn.FormatTime(y.From))
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -64,7 +65,7 @@ func TestRequestsThatCannotBeMeantAreRefused(t *testing.T) {
 	} {
 		spec := batchSpec()
 		spec.Resources = request
-		if refusal, _ := ValidateSpec(r.check(), spec, alice); !strings.Contains(refusal.GetSentence(), want) {
+		if refusal, _ := admission.ValidateSpec(r.check(), spec, alice); !strings.Contains(refusal.GetSentence(), want) {
 			t.Errorf("want %q, got %v", want, refusal)
 		}
 	}

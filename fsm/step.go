@@ -95,7 +95,7 @@ func checkStepTime(c *logv1.CreateStep, job *apiv1.Job, a *apiv1.Attempt) *apiv1
 		return txn.Refuse("ATTEMPT_STALE", txn.JobSubject(job.Id),
 			"this process belongs to attempt %d of job %d, which has ended; attempt %d runs now", c.Attempt, job.Id, a.Number)
 	case suspension.Holds(a.Suspension):
-		return txn.Refuse("STEP_BUSY", txn.JobSubject(job.Id), "job %d is suspended; steps can be created when it goes on", job.Id)
+		return txn.Refuse("STEP_BUSY", txn.JobSubject(job.Id), "job %d is suspended; steps can be created after it is resumed", job.Id)
 	default:
 		return nil
 	}

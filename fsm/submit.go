@@ -162,7 +162,7 @@ func (m *Machine) admitJob(spec *apiv1.JobSpec, owner *apiv1.JobOwner) (job *api
 		refusal = blobs.CheckSpec(m.tx(), spec)
 	}
 	if limit := m.s.Settings().MaxActiveJobs; refusal == nil && m.s.ActiveJobCount() >= int(limit) {
-		refusal = txn.Refuse("JOBS_TOO_MANY", "jobs", "%d jobs wait or run, which is the limit of this cluster; submit again when some have ended", limit)
+		refusal = txn.Refuse("JOBS_TOO_MANY", "jobs", "%d jobs are pending or running, which is the limit of this cluster; submit again when some have ended", limit)
 	}
 	if refusal == nil {
 		refusal = admission.CheckUserJobs(m.tx(), owner)
@@ -256,7 +256,8 @@ func traceOf(cmd *logv1.Command, spec *apiv1.JobSpec) *apiv1.TraceContext {
 	return &apiv1.TraceContext{Traceparent: trace.Traceparent}
 }
 
-// Draft returns a job as it would wait if it were submitted now; nil if one of its partitions does not exist. ValidateSpec says whether it would be taken.
+// Draft returns a job as it would wait if it were submitted now; nil if one of its partitions does not exist.
+// admission.ValidateSpec says whether it would be accepted.
 func Draft(v *View, spec *apiv1.JobSpec, p *apiv1.Principal) *apiv1.Job {
 	partitions, refusal := records.CandidatePartitions(v, spec)
 	if refusal != nil {

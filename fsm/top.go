@@ -87,7 +87,7 @@ func (m *Machine) setDeadline(job *apiv1.Job, at *timestamppb.Timestamp) *apiv1.
 
 func (m *Machine) setThrottle(job *apiv1.Job, most uint32) *apiv1.ErrorDetail {
 	if job.Status.ArrayJobId == 0 {
-		return txn.Refuse("ARRAY_INVALID", txn.JobSubject(job.Id), "job %d is no array", job.Id)
+		return txn.Refuse("ARRAY_INVALID", txn.JobSubject(job.Id), "job %d is not an array", job.Id)
 	}
 	if job.Spec.ArrayThrottle != most {
 		m.changeSpec(job, func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) { spec.ArrayThrottle = most })
@@ -114,7 +114,7 @@ func (m *Machine) putFirst(r *apiv1.UpdateJobRequest) *logv1.Result {
 			}
 			switch {
 			case refusal == nil && len(choices) > 0 && !sameQueue(choices[0].job, job):
-				refusal = txn.Refuse("QUEUES_DIFFER", txn.JobSubject(id), "job %d is of another user, partition, account or quality of service than job %d", id, choices[0].job.Id)
+				refusal = txn.Refuse("QUEUES_DIFFER", txn.JobSubject(id), "job %d has a different user, partition, account or QOS than job %d", id, choices[0].job.Id)
 			case refusal == nil && job.Status.State == jobPending && topSkips(&m.s.View, job):
 				refusal = refuseTop(job)
 			case refusal == nil && job.Status.State == jobPending:

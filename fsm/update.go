@@ -145,7 +145,7 @@ func (m *Machine) changeSpec(job *apiv1.Job, change func(*apiv1.JobSpec, *apiv1.
 
 func (m *Machine) hold(job *apiv1.Job) *apiv1.ErrorDetail {
 	if job.Status.State != jobPending {
-		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; it cannot be held", job.Id)
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d is no longer pending; it cannot be held", job.Id)
 	}
 	held, reason := uint32(heldByUser), apiv1.WaitReason_WAIT_REASON_JOB_HELD_USER
 	if !access.IsOwner(m.cmd.Principal, job) && access.IsOperator(&m.s.View, m.cmd.Principal) { // a coordinator's hold is a user's
@@ -168,7 +168,7 @@ func (m *Machine) release(job *apiv1.Job) *apiv1.ErrorDetail {
 	}
 	isHeldInCleanup := job.Status.Completing && job.Status.Held != 0 && willRunAgain(&m.s.View, job) && m.s.Level() >= level.ReleaseInCleanup
 	if job.Status.State != jobPending && !isHeldInCleanup {
-		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait; there is nothing to release", job.Id)
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d is not pending; there is nothing to release", job.Id)
 	}
 	if job.Status.Held == heldByOperator && !access.IsOperator(&m.s.View, m.cmd.Principal) {
 		return txn.Refuse("PERMISSION_DENIED", txn.JobSubject(job.Id), "job %d is held by an operator; ask one to release it", job.Id)
@@ -201,13 +201,13 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 	hold := r.RequeueHold
 	attempt := m.lastAttempt(job)
 	if r.Attempt != 0 && (attempt == nil || r.Attempt != attempt.Number || attempt.State == attemptEnded) {
-		return txn.Refuse("ATTEMPT_STALE", txn.JobSubject(job.Id), "attempt %d of job %d is over; it cannot queue the job again", r.Attempt, job.Id)
+		return txn.Refuse("ATTEMPT_STALE", txn.JobSubject(job.Id), "attempt %d of job %d has ended; it cannot requeue the job", r.Attempt, job.Id)
 	}
 	if job.Spec.Kind == apiv1.JobKind_JOB_KIND_ALLOCATION {
-		return txn.Refuse("JOB_NOT_REQUEUEABLE", txn.JobSubject(job.Id), "job %d is an interactive allocation; it cannot be queued again", job.Id)
+		return txn.Refuse("JOB_NOT_REQUEUEABLE", txn.JobSubject(job.Id), "job %d is an interactive allocation; it cannot be requeued", job.Id)
 	}
 	if job.Status.State == jobPending {
-		return txn.Refuse("JOB_PENDING", txn.JobSubject(job.Id), "job %d waits already", job.Id)
+		return txn.Refuse("JOB_PENDING", txn.JobSubject(job.Id), "job %d is already pending", job.Id)
 	}
 	if m.s.Level() >= level.Recovery && !job.Spec.Requeue {
 		return txn.Refuse("JOB_NOT_REQUEUEABLE", txn.JobSubject(job.Id), "%s", neverAgain(job))
@@ -249,7 +249,7 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 		return nil
 	}
 	if m.s.Level() >= level.Recovery && attempt.FinalState == jobCancelled {
-		return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has been cancelled; it can be queued again once its processes have ended", job.Id)
+		return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has been cancelled; it can be requeued once its processes have ended", job.Id)
 	}
 	attempt = m.abandonDiagnosis(attempt, "requeued")
 	job = m.s.Job(job.Id)
@@ -281,9 +281,11 @@ func (m *Machine) requeue(job *apiv1.Job, r *apiv1.UpdateJobRequest) *apiv1.Erro
 // neverAgain says why a job that may not begin again does not.
 func neverAgain(job *apiv1.Job) string {
 	if job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
-		return fmt.Sprintf("job %d was submitted with --no-requeue: it never begins again; submit it anew", job.Id)
+		return fmt.Sprintf("job %d was submitted with --no-requeue, or through the API without spec.requeue, "+
+			"or was adopted after a restore, and cannot be requeued; submit a new job", job.Id)
 	}
-	return fmt.Sprintf("job %d may not begin again: it was submitted with --no-requeue, or somebody waits for it and did not say --on-failure; submit it anew", job.Id)
+	return fmt.Sprintf("job %d cannot be requeued: it was submitted with --no-requeue, "+
+		"or runs attached to a client without --on-failure; submit it again", job.Id)
 }
 
 // maxPace bounds how many seconds after its last start a job begins that queues itself again: Slurm always lets it wait for two minutes.
@@ -361,7 +363,7 @@ func (m *Machine) setPriority(job *apiv1.Job, priority uint32) *apiv1.ErrorDetai
 		return txn.Refuse("PERMISSION_DENIED", txn.JobSubject(job.Id), "only an operator can set the priority of job %d", job.Id)
 	}
 	if job.Status.State != jobPending && m.s.Level() < level.JobControls {
-		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; its priority means nothing", job.Id)
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d is no longer pending; its priority cannot be changed", job.Id)
 	}
 	// As in Slurm, priority 0 holds a job, and any other releases it.
 	if priority == 0 {
@@ -406,7 +408,7 @@ func (m *Machine) setText(job *apiv1.Job, what, text string, set func(*apiv1.Job
 
 func (m *Machine) setPartition(job *apiv1.Job, name string) *apiv1.ErrorDetail {
 	if job.Status.State != jobPending {
-		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; it stays in its partition", job.Id)
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d is no longer pending; its partition cannot be changed", job.Id)
 	}
 	moved := state.CopyJobSpec(job.Spec)
 	moved.Partitions = []string{name}
@@ -455,7 +457,7 @@ func (m *Machine) setResources(job *apiv1.Job, r *apiv1.ResourceRequest) *apiv1.
 // moveTo changes the reservation in which a waiting job runs; empty means none.
 func (m *Machine) moveTo(job *apiv1.Job, reservation string) *apiv1.ErrorDetail {
 	if job.Status.State != jobPending {
-		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; it stays where it is", job.Id)
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d is no longer pending; it stays where it is", job.Id)
 	}
 	moved := state.CopyJobSpec(job.Spec)
 	moved.Reservation = reservation
@@ -470,7 +472,7 @@ func (m *Machine) moveTo(job *apiv1.Job, reservation string) *apiv1.ErrorDetail 
 // setWho gives a waiting job another account or quality of service, as if its owner submitted it with that.
 func (m *Machine) setWho(job *apiv1.Job, change func(*apiv1.JobSpec)) *apiv1.ErrorDetail {
 	if job.Status.State != jobPending {
-		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d does not wait any more; it keeps its account and quality of service", job.Id)
+		return txn.Refuse("JOB_NOT_PENDING", txn.JobSubject(job.Id), "job %d is no longer pending; its account and QOS cannot be changed", job.Id)
 	}
 	owner := records.OwnerOf(job)
 	moved := state.CopyJobSpec(job.Spec)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -20,7 +21,7 @@ func TestImpossibleJobsAreRefusedWithTheSentence(t *testing.T) {
 	r.must(root, &logv1.Configure{Configuration: configuration})
 	noNodesYet := batchSpec()
 	noNodesYet.Resources = &apiv1.ResourceRequest{NodesMin: 100, GpusPerNode: 9}
-	if refusal, _ := ValidateSpec(&r.m.s.View, noNodesYet, alice); refusal != nil {
+	if refusal, _ := admission.ValidateSpec(&r.m.s.View, noNodesYet, alice); refusal != nil {
 		t.Errorf("refused before any node joined: %v", refusal)
 	}
 	r.join("n1", 8, 0)
@@ -41,9 +42,9 @@ func TestImpossibleJobsAreRefusedWithTheSentence(t *testing.T) {
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.CpusPerTask = 65 }, "asks for 65 CPUs per task; the largest node in partition gpu has 64"},
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.NodesMin, r.NtasksPerNode, r.CpusPerTask = 1, 9, 8 }, "asks for 72 CPUs per node"},
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.MemoryPerNodeMb = 1001 }, "asks for 1001 MiB of memory per node"},
-		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.Ntasks = 97 }, "partition gpu has room for 96"},
+		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.Ntasks = 97 }, "partition gpu has capacity for 96"},
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.Ntasks = 96 }, ""},
-		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.Ntasks, r.GpusPerTask = 13, 1 }, "partition gpu has room for 12"},
+		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.Ntasks, r.GpusPerTask = 13, 1 }, "partition gpu has capacity for 12"},
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.NodesMax, r.NodesMin, r.GpusTotal = 1, 1, 9 }, "asks for 9 GPUs on at most 1 nodes; partition gpu has 8"},
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) {
 			r.Ntasks, r.Exclude, r.CpusPerTask = 1, []string{"g1"}, 33
@@ -54,7 +55,7 @@ func TestImpossibleJobsAreRefusedWithTheSentence(t *testing.T) {
 			r.NodeList, r.Exclude = []string{"g1"}, []string{"g1"}
 		}, "asks for node g1 and excludes it"},
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.GpusPerTask = 1 }, "without a number of tasks or of GPUs"},
-		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.GpusPerTask, r.GpusTotal = 2, 3 }, "does not divide"},
+		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.GpusPerTask, r.GpusTotal = 2, 3 }, "not a multiple of"},
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.MemoryPerNodeMb, r.MemoryPerCpuMb = 1, 1 }, "exclude each other"},
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.MemoryPerCpuMb = 1 << 62; r.CpusPerTask = 60 }, "MiB of memory per node"},
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.NodesMin, r.NodesMax = 2, 1 }, "at least 2 and at most 1"},
@@ -78,14 +79,14 @@ func TestImpossibleJobsAreRefusedWithTheSentence(t *testing.T) {
 		spec := batchSpec()
 		spec.Partitions, spec.Resources = []string{"gpu"}, &apiv1.ResourceRequest{}
 		c.change(spec, spec.Resources)
-		refusal, _ := ValidateSpec(&r.m.s.View, spec, alice)
+		refusal, _ := admission.ValidateSpec(&r.m.s.View, spec, alice)
 		if c.want == "" && refusal != nil || c.want != "" && !strings.Contains(refusal.GetSentence(), c.want) {
 			t.Errorf("%s:\n got %q\nwant %q", text(spec), refusal.GetSentence(), c.want)
 		}
 	}
 	wide := batchSpec()
 	wide.Partitions, wide.Resources = []string{"gpu"}, &apiv1.ResourceRequest{NodesMin: 2}
-	if refusal, warnings := ValidateSpec(&r.m.s.View, wide, alice); refusal != nil || len(warnings) != 1 {
+	if refusal, warnings := admission.ValidateSpec(&r.m.s.View, wide, alice); refusal != nil || len(warnings) != 1 {
 		t.Errorf("more nodes than the partition allows: %v %v", refusal, warnings)
 	}
 }
@@ -158,7 +159,7 @@ func testStepsStayWithinTheAllocation(t *testing.T, level uint32) {
 		{&apiv1.ResourceRequest{NodeList: []string{"n3"}, NodesMin: 2}, "n[1,3] 2"},
 		{&apiv1.ResourceRequest{Exclude: []string{"n1"}, NodesMin: 3}, "n[2-4] 3"},
 		{&apiv1.ResourceRequest{Ntasks: 4, GpusPerTask: 1, NodesMin: 2}, "n[1-2] 4"},
-		{&apiv1.ResourceRequest{Ntasks: 17}, "the step asks for 17 tasks of 1 CPUs each; the 4 nodes of the allocation have room for 16"},
+		{&apiv1.ResourceRequest{Ntasks: 17}, "the step asks for 17 tasks of 1 CPUs each; the 4 nodes of the allocation have capacity for 16"},
 		{&apiv1.ResourceRequest{NodesMin: 5}, "the step asks for 5 nodes; the allocation has 4 for it"},
 		{&apiv1.ResourceRequest{NodeList: []string{"n9"}}, "the step asks for node n9, which is not in the allocation or is excluded"},
 		{&apiv1.ResourceRequest{GpusPerNode: 3}, "the step asks for 3 GPUs per node; the allocation has 2 on node n1"},

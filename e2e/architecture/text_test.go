@@ -21,9 +21,8 @@ var (
 
 // allowedTextComparisons give the same result on all replicas, or decide only text.
 var allowedTextComparisons = []string{
-	"job.Status.Sentence == r.Sentence", // It counts only at the levels whose texts are frozen.
-	"message == refusal.GetSentence()",  // It saves a copy.
-	"c.SkipMessage == keptFailing",      // That text is frozen.
+	"job.Status.Sentence == r.Sentence", // It counts only in the replay of levels 1 to 7.
+	"c.SkipMessage == keptFailing",      // That text is also a code, and is never reworded.
 }
 
 // The digest ignores message text, so a replica of another release may store other words. The random walks of

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/quota"
@@ -111,8 +112,9 @@ func (c *catalogue) change(r *apiv1.ChangeAccountsRequest) *apiv1.ErrorDetail {
 		key := kind.Key(name)
 		switch {
 		case !c.allowsName(name) || kind != state.EntryUser && name != strings.ToLower(name):
-			return bad(key, "%q is no name for %s: use 1 to 64 letters, digits, and _ - . (accounts and qualities of service in lower case)",
-				name, map[state.EntryKind]string{state.EntryAccount: "an account", state.EntryUser: "a user", state.EntryQos: "a quality of service"}[kind])
+			return bad(key, "%q is not a valid name for %s: use 1 to 64 letters, digits, and _ - . (accounts and QOS in lower case), "+
+				"and from feature level 13 also @",
+				name, map[state.EntryKind]string{state.EntryAccount: "an account", state.EntryUser: "a user", state.EntryQos: "a QOS"}[kind])
 		case seen[key]:
 			return bad(key, "%s is there twice", key)
 		}
@@ -150,7 +152,7 @@ func (c *catalogue) change(r *apiv1.ChangeAccountsRequest) *apiv1.ErrorDetail {
 		case state.EntryQos.String():
 			delete(c.qos, name)
 		default:
-			return bad(key, "%s is no account, user or quality of service", key)
+			return bad(key, "%s is not an account, user or QOS", key)
 		}
 	}
 	return nil
@@ -159,8 +161,11 @@ func (c *catalogue) change(r *apiv1.ChangeAccountsRequest) *apiv1.ErrorDetail {
 // check says what is wrong with the whole, and notes who is where.
 func (c *catalogue) check() *apiv1.ErrorDetail {
 	if len(c.accounts) > maxAccounts || len(c.users) > maxUsers || len(c.qos) > maxQos {
-		return refuse("TOO_MANY", "accounts", "%d accounts, %d users, %d qualities of service are too many; at most %d, %d, %d are possible",
-			len(c.accounts), len(c.users), len(c.qos), maxAccounts, maxUsers, maxQos)
+		return refuse("TOO_MANY", "accounts", "there would be %s", cmp.Or(
+			txn.DescribeExcess("%d accounts", len(c.accounts), maxAccounts),
+			txn.DescribeExcess("%d users", len(c.users), maxUsers),
+			txn.DescribeExcess("%d QOS", len(c.qos), maxQos),
+		))
 	}
 	if c.accounts[state.RootAccount] == nil {
 		return bad("account/root", "the root account cannot be removed")
@@ -235,13 +240,13 @@ func (c *catalogue) checkQosList(subject string, list []string, first string) *a
 	for _, name := range append(slices.Clip(list), first) {
 		if name != "" && c.qos[name] == nil && !quota.MeansNone(c.v, name) {
 			if c.v.Level() >= level.InUseRefusals && quota.QosOf(c.v, name) != nil {
-				return bad(subject, "quality of service %s is named by %s; take it away there first", name, subject)
+				return bad(subject, "QOS %s is named by %s; remove it there first", name, subject)
 			}
-			return bad(subject, "there is no quality of service %s", name)
+			return bad(subject, "there is no QOS %s", name)
 		}
 	}
 	if first != "" && len(list) > 0 && !slices.Contains(list, first) {
-		return bad(subject, "the default quality of service %s is not among those allowed: %s", first, strings.Join(list, ", "))
+		return bad(subject, "the default QOS %s is not among those allowed: %s", first, strings.Join(list, ", "))
 	}
 	return nil
 }
@@ -263,7 +268,7 @@ func (c *catalogue) checkQos(q *apiv1.Qos) *apiv1.ErrorDetail {
 		return bad(subject, "jobs are not suspended: their memory would stay on the GPUs; use requeue or cancel")
 	}
 	if _, known := apiv1.PreemptMode_value["PREEMPT_MODE_"+strings.ToUpper(q.PreemptMode)]; q.PreemptMode != "" && (!known || q.PreemptMode != strings.ToLower(q.PreemptMode)) {
-		return bad(subject, "%q is no way in which jobs make way", q.PreemptMode)
+		return bad(subject, "%q is not a preemption mode", q.PreemptMode)
 	}
 	if q.GetUsageFactor() > maxUsageFactor {
 		return bad(subject, "the usage factor is %d thousandths; at most %d are possible", q.GetUsageFactor(), maxUsageFactor)
@@ -273,7 +278,7 @@ func (c *catalogue) checkQos(q *apiv1.Qos) *apiv1.ErrorDetail {
 			return refusal
 		}
 		if l != q.Limits && (l.GetGpuMinutes() > 0 || l.GetCpuMinutes() > 0 || l.GetWallS() > 0) {
-			return bad(subject, "minutes are limited for a quality of service as a whole, or for accounts and their users, not for each user in a quality of service")
+			return bad(subject, "minutes are limited for a QOS as a whole, or for accounts and their users, not for each user in a QOS")
 		}
 	}
 	return nil
@@ -318,11 +323,11 @@ func (c *catalogue) checkGone() *apiv1.ErrorDetail {
 			continue
 		}
 		if jobs := inUse(tally.Qos, name, ""); jobs > 0 {
-			return refuse("ACCOUNT_IN_USE", e.Key, "%d jobs that wait or run have quality of service %s; cancel them, or wait for them, before it is removed", jobs, name)
+			return refuse("ACCOUNT_IN_USE", e.Key, "%d pending or running jobs have QOS %s; cancel them, or wait for them, before it is removed", jobs, name)
 		}
 		for _, p := range c.partitions {
 			if p.Qos == name {
-				return refuse("ACCOUNT_IN_USE", e.Key, "partition %s has quality of service %s; change the partition first", p.Name, name)
+				return refuse("ACCOUNT_IN_USE", e.Key, "partition %s has QOS %s; change the partition first", p.Name, name)
 			}
 		}
 	}
@@ -397,7 +402,7 @@ func (c *catalogue) reset(paths []string) (keys []string, refusal *apiv1.ErrorDe
 	for _, path := range paths {
 		account, name, one := strings.Cut(path, "/")
 		if isQos := account == QosUsage; isQos && c.qos[name] == nil || !isQos && c.accounts[account] == nil {
-			return nil, bad("usage/"+path, "there is no account or quality of service %s, whose use could be forgotten", path)
+			return nil, bad("usage/"+path, "there is no account or QOS %s whose usage could be reset", path)
 		}
 		for e := range c.v.Entries(state.EntryUsage) {
 			if u := e.GetUsage(); one && e.Key == state.EntryUsage.Key(path) || !one && u.Qos == "" && c.isBelow(u.Account, account) {

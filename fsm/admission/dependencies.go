@@ -43,7 +43,7 @@ func CheckDependencies(v *state.View, all []*apiv1.Dependency) (*apiv1.ErrorDeta
 	if len(gone) == 0 {
 		return nil, nil
 	}
-	return nil, []string{fmt.Sprintf("nothing is known of job %s (any more): it is not waited for", strings.Join(gone[:min(len(gone), 10)], ", "))}
+	return nil, []string{fmt.Sprintf("job %s is unknown or has been purged: the dependency on it is ignored", strings.Join(gone[:min(len(gone), 10)], ", "))}
 }
 
 // everHad reports whether the array that a record belongs to was submitted with an element.

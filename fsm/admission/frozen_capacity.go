@@ -12,8 +12,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// This file is how Apply compares a request with the nodes below level.PlannerDecidesFit. Replicas of older releases must reach the
-// same verdicts in the same words, so it is frozen, mistakes included. New job options belong in the planner, not here.
+// This file is how Apply compares a request with the nodes below level.PlannerDecidesFit. The replay of an old log must reach the
+// same verdicts, so it is frozen, mistakes included. New job options belong in the planner, not here.
 
 // estimateCapacity says why the nodes of a partition seem too few or too small for a job.
 func estimateCapacity(v *state.View, spec *apiv1.JobSpec, p *apiv1.Partition) *apiv1.ErrorDetail {
@@ -302,7 +302,7 @@ func checkTotals(r *apiv1.ResourceRequest, need shape.Need, fitting []state.Clas
 		return n
 	}
 	if most := best(fitting, need.NodesMax, room); need.Tasks > most {
-		return impossible("asks for %d tasks of %d CPUs each on at most %d nodes; partition %s has room for %d",
+		return impossible("asks for %d tasks of %d CPUs each on at most %d nodes; partition %s has capacity for %d",
 			need.Tasks, need.CPUsPerTask, need.NodesMax, p.Name, most)
 	}
 	gpus := func(c state.Class) uint64 { return gpusOf(c, r.GetGpuType()) }

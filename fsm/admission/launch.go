@@ -57,7 +57,7 @@ func checkLaunch(o *apiv1.TaskOptions, operator bool, featureLevel uint32) *apiv
 	}
 	switch {
 	case !IsMPIType(o.GetMpi(), featureLevel):
-		return bad("mpi", "there is no process management interface %q; none and pmi2 are served", o.GetMpi())
+		return bad("mpi", "the MPI type %q is not available; use none, pmi2 or pmix (for pmix, raise the feature level to 8)", o.GetMpi())
 	case !validBind(o.GetCpuBind(), []string{"none", "threads", "cores", "sockets", "rank"}, nil, []string{"map_cpu", "mask_cpu"}):
 		return bad("cpu_bind", "%q binds to no CPUs: none, threads, cores, sockets, rank, map_cpu:LIST and mask_cpu:LIST do, with verbose, before them", o.GetCpuBind())
 	case !validBind(o.GetGpuBind(), []string{"none", "closest"}, []string{"single", "per_task"}, []string{"map_gpu", "mask_gpu"}):
@@ -262,7 +262,7 @@ func checkJobLaunch(spec *apiv1.JobSpec, operator bool, featureLevel uint32) *ap
 	r := spec.Resources
 	switch {
 	case spec.NoKill && spec.AutomaticRecovery:
-		return txn.Refuse("SPEC_INVALID", "no_kill", "a job that goes on without lost nodes (no_kill) cannot begin again elsewhere without them (automatic_recovery); choose one")
+		return txn.Refuse("SPEC_INVALID", "no_kill", "a job cannot both continue without lost nodes (no_kill) and restart elsewhere (automatic_recovery); choose one")
 	case r != nil && r.Relative != nil:
 		return txn.Refuse("REQUEST_INVALID", "relative", "only a step in an allocation can begin at a node of it; a job names nodes with a node list")
 	case len(r.GetTaskNodes()) > 0:
@@ -272,7 +272,7 @@ func checkJobLaunch(spec *apiv1.JobSpec, operator bool, featureLevel uint32) *ap
 	}
 	need := shape.Of(r)
 	if r.GetNtasks() == 0 && need.NodesMin != need.NodesMax {
-		return txn.Refuse("PROGRAMS_INVALID", "programs", "the number of tasks is open, so that nobody can tell which ranks need a program; give the number of tasks")
+		return txn.Refuse("PROGRAMS_INVALID", "programs", "programs cannot be assigned to ranks without a task count; give the number of tasks")
 	}
 	return CheckPrograms(spec.TaskOptions, need.Tasks)
 }
@@ -283,8 +283,11 @@ func checkByDevice(r *apiv1.ResourceRequest) *apiv1.ErrorDetail {
 		return txn.Refuse("REQUEST_INVALID", "resources", sentence, args...)
 	}
 	if len(r.GetGres()) > bounds.MaxGres || len(r.GetTaskNodes()) > maxListed || r.GetRelative() > maxListed {
-		return txn.Refuse("TOO_MANY", "resources", "has %d requests of devices and %d names of ranks' nodes; at most %d and %d are possible",
-			len(r.GetGres()), len(r.GetTaskNodes()), bounds.MaxGres, maxListed)
+		return txn.Refuse("TOO_MANY", "resources", "%s", cmp.Or(
+			txn.DescribeExcess("--gres has %d entries", len(r.GetGres()), bounds.MaxGres),
+			txn.DescribeExcess("--nodelist names the nodes of %d tasks", len(r.GetTaskNodes()), maxListed),
+			fmt.Sprintf("--relative is above the limit of %d", maxListed),
+		))
 	}
 	typed, untyped := make(map[string]bool), make(map[string]bool)
 	for _, g := range r.GetGres() {

@@ -48,7 +48,7 @@ func checkAccess(v *state.View, spec *apiv1.JobSpec, p *apiv1.Principal) *apiv1.
 	case !quota.IsMember(v, account, p):
 		return txn.Refuse("ACCOUNT_INVALID", "account "+account, "user %s is not in account %s", p.Name, account)
 	case qos != "" && !quota.Exists(v, qos):
-		return txn.Refuse("QOS_INVALID", "qos "+qos, "there is no quality of service %s", qos)
+		return txn.Refuse("QOS_INVALID", "qos "+qos, "there is no QOS %s", qos)
 	}
 	allowed := quota.AllowedQos(v, account, p.Name)
 	if qos == "" && v.Level() >= level.ClosedLists && !slices.Contains(allowed, quota.Normal) {
@@ -56,7 +56,7 @@ func checkAccess(v *state.View, spec *apiv1.JobSpec, p *apiv1.Principal) *apiv1.
 			p.Name, account, quota.Normal, strings.Join(allowed, ", "))
 	}
 	if qos != "" && len(allowed) > 0 && !slices.Contains(allowed, qos) {
-		return txn.Refuse("QOS_INVALID", "qos "+qos, "user %s may not use quality of service %s in account %s; allowed: %s", p.Name, qos, account, strings.Join(allowed, ", "))
+		return txn.Refuse("QOS_INVALID", "qos "+qos, "user %s may not use QOS %s in account %s; allowed: %s", p.Name, qos, account, strings.Join(allowed, ", "))
 	}
 	return nil
 }
@@ -76,7 +76,7 @@ func admitted(v *state.View, p *apiv1.Partition, spec *apiv1.JobSpec, owner *api
 	case !accountOK:
 		return txn.Refuse("ACCOUNT_INVALID", "partition "+p.Name, "jobs of account %q may not use partition %s", account, p.Name)
 	case !qosOK:
-		return txn.Refuse("QOS_INVALID", "partition "+p.Name, "jobs with quality of service %q may not use partition %s", qos, p.Name)
+		return txn.Refuse("QOS_INVALID", "partition "+p.Name, "jobs with QOS %q may not use partition %s", qos, p.Name)
 	case need.NodesMin < uint64(p.MinNodes):
 		return txn.Refuse("NODES_TOO_FEW", "partition "+p.Name, "asks for %d nodes; partition %s is for jobs of %d or more", need.NodesMin, p.Name, p.MinNodes)
 	default:

@@ -196,15 +196,17 @@ func CheckRequest(r *apiv1.ResourceRequest) *apiv1.ErrorDetail {
 		return bad("asks for %d GPUs per task without a number of tasks or of GPUs; give one of them", r.GetGpusPerTask())
 	}
 	if r.GetGpusPerTask() > 0 && r.GetGpusTotal()%r.GetGpusPerTask() != 0 {
-		return bad("asks for %d GPUs in all and %d per task, which does not divide it", r.GetGpusTotal(), r.GetGpusPerTask())
+		return bad("asks for a total of %d GPUs, which is not a multiple of %d per task", r.GetGpusTotal(), r.GetGpusPerTask())
 	}
 	if r.GetMemoryPerGpuMb() > 0 && !asksGPUs(r) {
 		return bad("asks for %d MiB of memory per GPU and for no GPU; ask for GPUs, or for memory per node or per CPU", r.GetMemoryPerGpuMb())
 	}
 	need := shape.Of(r)
 	if need.Tasks > shape.MaxTasks || need.NodesMin > maxListed {
-		return txn.Refuse("TOO_MANY", "resources", "asks for %d tasks on %d nodes; at most %d tasks on %d nodes are possible",
-			need.Tasks, need.NodesMin, shape.MaxTasks, maxListed)
+		return txn.Refuse("TOO_MANY", "resources", "asks for %s", cmp.Or(
+			txn.DescribeExcess("%d tasks", need.Tasks, shape.MaxTasks),
+			txn.DescribeExcess("%d nodes", need.NodesMin, maxListed),
+		))
 	}
 	if r.GetNodesMax() > 0 && len(r.GetNodeList()) > int(r.GetNodesMax()) {
 		return bad("names %d nodes and asks for at most %d", len(r.GetNodeList()), r.GetNodesMax())

@@ -70,7 +70,7 @@ func checkConfiguration(c *apiv1.Configuration, allowsEmpty bool) *apiv1.ErrorDe
 			return bad(subject, "the default time of partition %s, %d s, is above its maximum, %d s", p.Name, p.DefaultTimeS, p.MaxTimeS)
 		}
 		if p.PreemptGraceS > bounds.MaxLeadS {
-			return bad(subject, "jobs of partition %s would have %d s to make way; at most %d are possible", p.Name, p.PreemptGraceS, bounds.MaxLeadS)
+			return bad(subject, "partition %s has a preemption grace time of %d s; the maximum is %d", p.Name, p.PreemptGraceS, bounds.MaxLeadS)
 		}
 		if err := containers.CheckPartition(p); err != nil {
 			return bad(subject, "%s", err.Error())

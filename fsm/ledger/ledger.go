@@ -25,7 +25,7 @@ func CheckEntry(e *apiv1.Checkpoint) *apiv1.ErrorDetail {
 	case e.Path == "" || e.Path[0] != '/':
 		return bad("a checkpoint has an absolute path, not %q", e.Path)
 	case e.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNSPECIFIED:
-		return bad("nobody says whether the checkpoint %s is complete", e.Path)
+		return bad("the request does not state whether the checkpoint %s is complete", e.Path)
 	case complete && !bounds.IsSHA256(e.ManifestHash), e.ManifestHash != "" && !bounds.IsSHA256(e.ManifestHash):
 		return bad("the manifest hash %q of the checkpoint %s is not a SHA-256 in lower-case hexadecimal", e.ManifestHash, e.Path)
 	case e.ModifyTime != nil && e.ModifyTime.CheckValid() != nil:
@@ -177,7 +177,7 @@ func ChangeEntry(tx txn.Tx, job *apiv1.Job, path string, change func(*apiv1.Chec
 		return txn.Refuse("CHECKPOINT_UNKNOWN", "checkpoint "+path, "job %d has no checkpoint %s in its ledger", job.Id, path)
 	}
 	if prunes && !state.Ended(job.Status.State) && ledger[at] == recovery.Newest(ledger) {
-		refusal := txn.Refuse("CHECKPOINT_NEEDED", "checkpoint "+path, "%s is the newest complete checkpoint of job %d, which has not ended: it would begin again from there", path, job.Id)
+		refusal := txn.Refuse("CHECKPOINT_NEEDED", "checkpoint "+path, "%s is the newest complete checkpoint of job %d, which has not ended and would restart from it", path, job.Id)
 		if tx.State.Level() >= level.Restarts {
 			refusal.Sentence += fmt.Sprintf("; to resume from an earlier one, run: muster restart %d --from-step STEP", job.Id)
 		}

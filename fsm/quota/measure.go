@@ -97,7 +97,7 @@ func (q *Quota) exceeded(m *measure, most, has, asks uint64) string {
 	}
 	form, so := "%s may have %d %s at a time and has %s; %s", fmt.Sprint(has/m.each)
 	if m.inAll {
-		form = "%s may use %d %s in all, and %s are used or promised to its jobs; %s"
+		form = "%s may use a total of %d %s, and %s are used or held by its jobs; %s"
 	}
 	if has == NoLimit {
 		so = "all"

@@ -55,7 +55,7 @@ func Decide(c Case) Decision {
 	rule := releasedRuleFor(c.Spec, c.Settings, c.Failure)
 	d := Decision{Action: rule.Action, Stalled: c.Status.StalledRestarts}
 	if d.Action == actionHold {
-		d.Held = fmt.Sprintf("held after %s, as its recovery policy says: %s; release it to let it begin again", names[c.Failure], cause(c))
+		d.Held = fmt.Sprintf("held after %s, as its recovery policy says: %s; release it to restart it", names[c.Failure], cause(c))
 	}
 	if d.Action == actionFail || !c.Started || c.Failure == preemption || c.Failure == controlPlane {
 		return d
@@ -70,11 +70,11 @@ func Decide(c Case) Decision {
 	case d.Action == actionHold:
 	case rule.Tries > 0 && releasedUsedTries(c.Status, c.Failure) >= rule.Tries:
 		d.Action = actionHold
-		d.Held = fmt.Sprintf("held: it began again %d times because of %s, which is the most that its recovery policy allows; the last failure: %s; "+
-			"release it to let it begin again", rule.Tries, names[c.Failure], cause(c))
+		d.Held = fmt.Sprintf("held: it restarted %d times because of %s, the limit of its recovery policy; the last failure: %s; "+
+			"release it to restart it", rule.Tries, names[c.Failure], cause(c))
 	case d.Stalled > tries:
 		d.Action, d.Stalled = actionHold, tries
-		d.Held = fmt.Sprintf("held after %d restarts in a row without progress: %s; the last failure: %s; release it to let it begin again",
+		d.Held = fmt.Sprintf("held after %d restarts in a row without progress: %s; the last failure: %s; release it to restart it",
 			tries, lacking(c), cause(c))
 	}
 	return d

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
@@ -78,7 +79,7 @@ func CheckSpec(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 	allocation := spec.GetKind() == apiv1.JobKind_JOB_KIND_ALLOCATION
 	switch {
 	case allocation && (policy.Applies(spec) || slices.ContainsFunc(r.GetRules(), restarts)):
-		return bad("recovery.rules", "an interactive allocation has no program that could begin again; submit a batch job to have it recover")
+		return bad("recovery.rules", "an interactive allocation has no program to restart; submit a batch job to have it recover")
 	case r.GetStalledTries() > maxTries:
 		return bad("recovery.stalled_tries", "%d restarts without progress are allowed; at most %d are possible", r.GetStalledTries(), maxTries)
 	case r.GetSpares() > 0 && r.GetSparePercent() > 0:
@@ -88,7 +89,7 @@ func CheckSpec(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 	}
 	if h := r.GetHang(); h != nil {
 		if h.TimeoutS != 0 && (h.TimeoutS < minHangS || h.TimeoutS > maxHangS) {
-			return bad("recovery.hang", "a job that hangs is found after %d to %d s, not %d; 0 finds it by its own rhythm", minHangS, maxHangS, h.TimeoutS)
+			return bad("recovery.hang", "the hang timeout must be %d to %d s, not %d; 0 derives it from the job's progress interval", minHangS, maxHangS, h.TimeoutS)
 		}
 		if h.LeastTimeoutS > maxHangS {
 			return bad("recovery.hang", "the least timeout is %d s; at most %d are possible", h.LeastTimeoutS, maxHangS)
@@ -199,8 +200,10 @@ func checkCheckpoint(o *apiv1.CheckpointOptions, allocation bool) *apiv1.ErrorDe
 	case o.GetKeep() > maxKeep:
 		return bad("keep", "at most %d checkpoints can be kept, not %d; 0 keeps all", maxKeep, o.GetKeep())
 	case len(o.GetResumeArgs()) > maxResumeArgs || size > maxResumeBytes:
-		return bad("resume_args", "%d arguments with %d bytes are added at a resume; at most %d with %d are possible", len(o.GetResumeArgs()), size,
-			maxResumeArgs, maxResumeBytes)
+		return bad("resume_args", "%s", cmp.Or(
+			txn.DescribeExcess("there are %d resume arguments", len(o.GetResumeArgs()), maxResumeArgs),
+			txn.DescribeExcess("the resume arguments have %d bytes", size, maxResumeBytes),
+		))
 	case len(o.GetResumeArgs()) > 0 && allocation:
 		return bad("resume_args", "an interactive allocation has no program to which arguments could be added")
 	default:

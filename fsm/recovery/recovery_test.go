@@ -136,7 +136,7 @@ func TestSenselessPoliciesAreRefusedWithASentence(t *testing.T) {
 		"every 5 to 86400 s, not every 1":     batch(nil, &apiv1.CheckpointOptions{ScanIntervalS: 1}),
 		"at most 64 checkpoints can be kept":  batch(nil, &apiv1.CheckpointOptions{Keep: 65}),
 		"65 arguments":                        batch(nil, &apiv1.CheckpointOptions{ResumeArgs: make([]string, 65)}),
-		"no program that could begin again":   {Kind: apiv1.JobKind_JOB_KIND_ALLOCATION, Recovery: &apiv1.RecoveryPolicy{Rules: []*apiv1.RecoveryRule{{Failure: hardware, Action: apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE}}}},
+		"no program to restart":               {Kind: apiv1.JobKind_JOB_KIND_ALLOCATION, Recovery: &apiv1.RecoveryPolicy{Rules: []*apiv1.RecoveryRule{{Failure: hardware, Action: apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE}}}},
 		"no program to which arguments could": {Kind: apiv1.JobKind_JOB_KIND_ALLOCATION, Checkpoint: &apiv1.CheckpointOptions{ResumeArgs: []string{"--resume"}}},
 	} {
 		if got := CheckSpec(spec).GetSentence(); !strings.Contains(got, want) {

@@ -89,7 +89,7 @@ func (t *Table) Change(tx txn.Tx, c *logv1.ChangeReservation) *logv1.Result {
 		span, _ := reserve.At(old, tx.Now().Seconds)
 		next, again := reserve.At(old, span.End)
 		if !again {
-			return txn.Refused(txn.Refuse("RESERVATION_ONCE", subject, "reservation %s does not come again; delete it instead of leaving out a time", name))
+			return txn.Refused(txn.Refuse("RESERVATION_ONCE", subject, "reservation %s does not recur; delete it instead of skipping an occurrence", name))
 		}
 		t.putReservation(tx, during(old, next))
 	default:
@@ -222,7 +222,7 @@ func checkEntitled(v *state.View, r *apiv1.Reservation) *apiv1.ErrorDetail {
 				name = strings.TrimPrefix(name, "-")
 				namesNoQos := list.kind == state.EntryQos && name == quota.Normal && v.Level() >= level.ClosedLists
 				if v.Entry(list.kind.Key(name)) == nil && name != state.RootAccount && !namesNoQos {
-					return txn.Refuse("RESERVATION_INVALID", "reservation "+r.Name, "there is no %s %s, so that nobody could use reservation %s by it", list.what, name, r.Name)
+					return txn.Refuse("RESERVATION_INVALID", "reservation "+r.Name, "there is no %s %s; remove it from the access list of reservation %s", list.what, name, r.Name)
 				}
 			}
 			break
@@ -245,19 +245,19 @@ func checkReservation(r *apiv1.Reservation, now int64, clusterLevel uint32) *api
 	case first.Begin <= 0 || first.End <= first.Begin:
 		return bad("reservation %s ends at %s, which is not after its begin at %s", r.Name, txn.FormatTime(first.End), txn.FormatTime(first.Begin))
 	case first.End <= now:
-		return bad("reservation %s would be over: it ends at %s, and it is %s", r.Name, txn.FormatTime(first.End), txn.FormatTime(now))
+		return bad("reservation %s is in the past: it ends at %s, and the time is %s", r.Name, txn.FormatTime(first.End), txn.FormatTime(now))
 	case period > 0 && first.End-first.Begin > period:
-		return bad("reservation %s is longer than the time after which it comes again", r.Name)
+		return bad("reservation %s is longer than its recurrence period", r.Name)
 	case !reserve.Falls(r, first.Begin):
 		return bad("reservation %s does not begin on a day on which it comes again: %s", r.Name, txn.FormatTime(first.Begin))
 	case r.UtcOffsetS < -86_400 || r.UtcOffsetS > 86_400:
 		return bad("an offset of %d s from UTC is more than a day", r.UtcOffsetS)
 	case r.Maintenance && audience(r) != "" && clusterLevel < level.MaintenanceUsers:
-		return bad("nobody may use nodes during maintenance; leave out users, accounts and QOS, or the flag MAINT")
+		return bad("a maintenance reservation cannot have an access list; omit users, accounts and QOS, or the flag MAINT")
 	case r.Maintenance && (r.Magnetic || r.Flex || r.Lend || r.Spares > 0):
 		return bad("nothing runs during maintenance: MAGNETIC, FLEX, lending and spares mean nothing there")
 	case !r.Maintenance && audience(r) == "":
-		return bad("nobody could use reservation %s: name users, accounts or QOS, or give it the flag MAINT", r.Name)
+		return bad("reservation %s has an empty access list: name users, accounts or QOS, or give it the flag MAINT", r.Name)
 	case len(r.Licenses) > 0 && clusterLevel < level.PartialReservations:
 		return bad("licences can't be reserved yet; leave them out")
 	}
@@ -277,7 +277,7 @@ func checkReservation(r *apiv1.Reservation, now int64, clusterLevel uint32) *api
 				name = strings.TrimPrefix(name, "-")
 			}
 			if name == "" || len(name) > bounds.MaxNameBytes || strings.HasPrefix(name, "-") {
-				return bad("%q is nobody who could use a reservation; those who may are listed, and nobody else", name)
+				return bad("%q is not valid in the access list of a reservation; list only the users, accounts or QOS that may use it", name)
 			}
 		}
 	}

@@ -204,7 +204,7 @@ func (w *want) lay(p *apiv1.Placement, nodes []node) (uint64, error) {
 	}
 	chosen, counts = busyOnes(chosen, counts)
 	if all := max(tasks*w.need.GPUsPerTask, uint64(len(chosen))*w.need.GPUsPerNode); w.byTasks && w.r.GetGpusTotal() > 0 && all > w.need.GPUsTotal {
-		return 0, fmt.Errorf("asks for %d GPUs in all, but its %d tasks on %d nodes come to %d; give it fewer of these", w.need.GPUsTotal, tasks, len(chosen), all)
+		return 0, fmt.Errorf("asks for a total of %d GPUs, but its %d tasks on %d nodes need %d; ask for fewer tasks or nodes", w.need.GPUsTotal, tasks, len(chosen), all)
 	}
 	gpus, err := w.spread(chosen, counts)
 	if err != nil {
@@ -382,13 +382,13 @@ func (w *want) deal(nodes []*node, tasks uint64) ([]uint64, error) {
 				}
 			}
 			if counts[i] > room[i] {
-				return nil, fmt.Errorf("puts %d tasks of %d %s each on node %s; it has room for %d", counts[i], w.need.CPUsPerTask, w.cpuWord(), n.share.Name, room[i])
+				return nil, fmt.Errorf("puts %d tasks of %d %s each on node %s; it has capacity for %d", counts[i], w.need.CPUsPerTask, w.cpuWord(), n.share.Name, room[i])
 			}
 		}
 		return counts, nil
 	}
 	if total < tasks {
-		return nil, fmt.Errorf("asks for %d tasks of %d %s each; the %d nodes of the allocation have room for %d",
+		return nil, fmt.Errorf("asks for %d tasks of %d %s each; the %d nodes of the allocation have capacity for %d",
 			tasks, w.need.CPUsPerTask, w.cpuWord(), len(nodes), total)
 	}
 	if w.r.GetPackTasks() {

@@ -138,7 +138,7 @@ func deal(need Need, tasks uint64, nodes []Share) ([]uint32, error) {
 		total += room[i]
 	}
 	if total < tasks {
-		return nil, fmt.Errorf("asks for %d tasks of %d CPUs each; the %d nodes of the allocation have room for %d",
+		return nil, fmt.Errorf("asks for %d tasks of %d CPUs each; the %d nodes of the allocation have capacity for %d",
 			tasks, need.CPUsPerTask, len(nodes), total)
 	}
 	counts := make([]uint32, len(nodes))
@@ -152,7 +152,7 @@ func deal(need Need, tasks uint64, nodes []Share) ([]uint32, error) {
 	}
 	for i, s := range nodes {
 		if counts[i] == 0 {
-			return nil, fmt.Errorf("has no room for a task of %d CPUs on node %s of the allocation", need.CPUsPerTask, s.Name)
+			return nil, fmt.Errorf("has no capacity for a task of %d CPUs on node %s of the allocation", need.CPUsPerTask, s.Name)
 		}
 	}
 	return counts, nil

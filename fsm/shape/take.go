@@ -99,7 +99,7 @@ func (w *want) lacks(n *node) error {
 		return fmt.Errorf("takes all GPUs and other devices of its nodes, because it asks for none, and some of node %s are not free", name)
 	}
 	if w.room(n) == 0 {
-		return fmt.Errorf("has no room for a task of %d %s%s on node %s of the allocation", w.need.CPUsPerTask, w.cpuWord(), w.andGPUs(), name)
+		return fmt.Errorf("has no capacity for a task of %d %s%s on node %s of the allocation", w.need.CPUsPerTask, w.cpuWord(), w.andGPUs(), name)
 	}
 	return nil
 }

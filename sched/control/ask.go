@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -371,7 +372,7 @@ func (a *around) elsewhere(job *apiv1.Job) []string {
 		spec := proto.CloneOf(job.Spec)
 		spec.Partitions = []string{p.Name}
 		spec.Priority, spec.SiteFactor, spec.AdminComment = 0, 0, "" // an operator's, which the owner could not submit
-		if refusal, _ := fsm.ValidateSpec(a.v, spec, owner); refusal == nil {
+		if refusal, _ := admission.ValidateSpec(a.v, spec, owner); refusal == nil {
 			names = append(names, p.Name)
 		}
 	}

@@ -259,7 +259,7 @@ func (c *Control) Status() *apiv1.SchedulerStatus {
 	return s
 }
 
-// CheckFit answers "can this job ever run?" for a specification that fsm.ValidateSpec accepts. It returns nil if the planner could
+// CheckFit answers "can this job ever run?" for a specification that admission.ValidateSpec accepts. It returns nil if the planner could
 // place the job in one of its partitions with every node up and idle, and else the cause and a remedy. Any controller answers.
 //
 // Conditions that pass are no reason to refuse: nodes that are down, drained or busy, failed devices, a partition that is down or

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -100,7 +101,7 @@ func (w *world) submit(i int) {
 
 // checkSpec refuses a job as a server would before proposing it.
 func (w *world) checkSpec(spec *apiv1.JobSpec, who *apiv1.Principal) *apiv1.ErrorDetail {
-	if refusal, _ := fsm.ValidateSpec(w.view, spec, who); refusal != nil {
+	if refusal, _ := admission.ValidateSpec(w.view, spec, who); refusal != nil {
 		return refusal
 	}
 	return w.leader.CheckFit(w.view, spec, who)

@@ -127,7 +127,7 @@ func TestCPUsAreCoresForWhoUsesOneThreadOfEach(t *testing.T) {
 	}
 	for line, refusal := range map[string]string{
 		"sbatch -c9 --hint=nomultithread --wrap=true": "asks for 9 cores per node; the largest node in partition main has 8",
-		"salloc -c4 srun --hint=nomultithread true":   "no room for a task of 4 cores",
+		"salloc -c4 srun --hint=nomultithread true":   "no capacity for a task of 4 cores",
 	} {
 		if out := run(line); out.Code == 0 || !strings.Contains(out.Stderr, refusal) {
 			t.Errorf("%s: %+v", line, out)

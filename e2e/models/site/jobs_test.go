@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -58,7 +59,7 @@ func (w *world) submit(j *job, spec *apiv1.JobSpec) *job {
 	spec.Kind, spec.WorkDir, spec.ScriptBlob = apiv1.JobKind_JOB_KIND_BATCH, "/", blob.Sha256
 	spec.Requeue, spec.AutomaticRecovery = true, true
 	spec.Resources.Exclusive, spec.Resources.GpusPerNode = true, nodeGPUs
-	if refusal, _ := fsm.ValidateSpec(w.view, spec, j.owner); refusal != nil || w.leader.CheckFit(w.view, spec, j.owner) != nil {
+	if refusal, _ := admission.ValidateSpec(w.view, spec, j.owner); refusal != nil || w.leader.CheckFit(w.view, spec, j.owner) != nil {
 		return nil
 	}
 	submit := &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{spec}, Blobs: []*logv1.BlobContent{blob}}

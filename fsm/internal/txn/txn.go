@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -36,6 +37,14 @@ func Refuse(reason, subject, sentence string, args ...any) *apiv1.ErrorDetail {
 
 // Refused makes the result of a command that changed nothing.
 func Refused(detail *apiv1.ErrorDetail) *logv1.Result { return &logv1.Result{Refusal: detail} }
+
+// DescribeExcess says that a count is above its limit, or returns "" if it is not. format has a %d for the count.
+func DescribeExcess[N cmp.Ordered](format string, count, limit N) string {
+	if count <= limit {
+		return ""
+	}
+	return fmt.Sprintf(format+"; the limit is %v", count, limit)
+}
 
 // JobSubject names a job in ErrorDetail.subject.
 func JobSubject(id uint32) string { return fmt.Sprintf("job %d", id) }

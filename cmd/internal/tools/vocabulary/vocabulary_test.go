@@ -27,27 +27,10 @@ func TestCheckTellsPrivateTermsFromStandardOnes(t *testing.T) {
 	}
 }
 
-// frozenTexts returns the literals that feature levels 1 to 7 hash, which cannot be reworded.
-func frozenTexts(t *testing.T, sources fs.FS) map[string]bool {
-	content, err := fs.ReadFile(sources, "fsm/testdata/frozen_texts.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	frozen := make(map[string]bool)
-	for line := range strings.Lines(string(content)) {
-		if fields := strings.SplitN(strings.TrimSpace(line), " ", 3); len(fields) == 3 {
-			if literal, err := strconv.Unquote(fields[2]); err == nil {
-				frozen[literal] = true
-			}
-		}
-	}
-	return frozen
-}
-
 // isExempt reports whether a directory has no messages for users, or has the private terms on purpose.
 func isExempt(dir string) bool {
 	switch dir {
-	case "e2e", "proto/muster", "cmd/internal/tools/vocabulary", "fsm/internal/wording":
+	case "e2e", "proto/muster", "cmd/internal/tools/vocabulary":
 		return true
 	}
 	name := path.Base(dir)
@@ -56,7 +39,6 @@ func isExempt(dir string) bool {
 
 func TestMessagesUseStandardTerms(t *testing.T) {
 	sources := os.DirFS(moduleRoot)
-	frozen := frozenTexts(t, sources)
 	checked := 0
 	err := fs.WalkDir(sources, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -73,10 +55,9 @@ func TestMessagesUseStandardTerms(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		mayBeFrozen := strings.HasPrefix(name, "fsm/") || strings.HasPrefix(name, "proto/")
 		for node := range ast.Preorder(file) {
 			text, isMessage := messageOf(node)
-			if !isMessage || (mayBeFrozen && frozen[text]) {
+			if !isMessage {
 				continue
 			}
 			checked++

@@ -105,7 +105,7 @@ func (s *Service) validate(ctx context.Context, view *fsm.View, newest func() (*
 			result = sub.earlier
 		} else if sub.refusal == nil {
 			s.dropArchivedDependencies(ctx, view, sub.spec)
-			_, result.Warnings = fsm.ValidateSpec(view, sub.spec, rpc.PrincipalOf(ctx))
+			_, result.Warnings = admission.ValidateSpec(view, sub.spec, rpc.PrincipalOf(ctx))
 		}
 		response.Results = append(response.Results, sub.addWarnings(result))
 	}
@@ -218,7 +218,7 @@ func (s *Service) checkSpec(ctx context.Context, view *fsm.View, spec *apiv1.Job
 	if refusal := s.checkDependencyAccess(ctx, view, spec.Dependencies); refusal != nil {
 		return refusal
 	}
-	if refusal, _ := fsm.ValidateSpec(view, spec, rpc.PrincipalOf(ctx)); refusal != nil {
+	if refusal, _ := admission.ValidateSpec(view, spec, rpc.PrincipalOf(ctx)); refusal != nil {
 		return refusal
 	}
 	if refusal := admission.CheckDeniedAccounts(view, spec, rpc.PrincipalOf(ctx)); refusal != nil {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/admission"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/internal/jobinput"
@@ -45,7 +46,7 @@ func (s *Service) prepareWithEvaluation(ctx context.Context, view *fsm.View, new
 		return nil, err
 	}
 	training.blobs = append(training.blobs, evaluation.blobs...)
-	_, warnings := fsm.ValidateSpec(view, evaluation.spec, rpc.PrincipalOf(ctx))
+	_, warnings := admission.ValidateSpec(view, evaluation.spec, rpc.PrincipalOf(ctx))
 	for _, warning := range append(evaluation.warnings, warnings...) {
 		training.warnings = append(training.warnings, prefix+warning)
 	}
