@@ -91,7 +91,7 @@ func replayRecorded(log recordedLog, textless string) error {
 			}
 		}
 		if m.s.Level() >= level.DigestWithoutText && m.Digest() != entry.Digest {
-			return fmt.Errorf("entry %d leaves another state than in the release; its last command is {%v}", index, m.cmd)
+			return fmt.Errorf("entry %d leaves another state than in the release; its last command is {%v}", index, m.store.Command)
 		}
 	}
 	if m.s.Level() >= level.DigestWithoutText {

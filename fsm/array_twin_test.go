@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/parts/depend"
 	"github.com/muster-hpc/muster/proto/dependency"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -27,7 +28,8 @@ type unit struct {
 	cpu              uint64
 }
 
-func (u *unit) ended() bool  { return !u.waits && !u.nodes }
+func (u *unit) ended() bool { return !u.waits && !u.nodes }
+
 func (u *unit) failed() bool { return u.ended() && !u.ok }
 
 type arrayTwin struct{ units []*unit }
@@ -296,8 +298,8 @@ func (w *arrayWalk) step() {
 					u.left[i].Never = false
 				}
 				// Which namesakes a requeued singleton waits for has its own test; the twin follows the conditions from here.
-				if job := w.record(u); job.Status.State == jobPending && slices.ContainsFunc(job.Spec.Dependencies, isSingleton) {
-					u.left, u.anyOf = left(job)
+				if job := w.record(u); job.Status.State == jobPending && slices.ContainsFunc(job.Spec.Dependencies, depend.IsSingleton) {
+					u.left, u.anyOf = depend.OpenConditions(job)
 				}
 			}
 			u.waits, u.nodes, u.ok = true, false, false

@@ -76,7 +76,7 @@ func TestAUsersFloodDisplacesNoAuditRecord(t *testing.T) {
 	r.must(root, drainOf("n1"))
 	fill := func(count int) {
 		for r.m.s.AuditRecordCount() < count {
-			r.m.s.PutAuditRecord(&apiv1.AuditRecord{Number: r.m.s.TakeAuditNumber(), Revision: r.m.rev})
+			r.m.s.PutAuditRecord(&apiv1.AuditRecord{Number: r.m.s.TakeAuditNumber(), Revision: r.m.store.Revision})
 		}
 	}
 	isKept := func(number uint64) bool { return r.m.s.AuditRecordBefore(number+1).GetNumber() == number }

@@ -109,8 +109,8 @@ func BenchmarkPublish(b *testing.B) {
 	r.m.Publish()
 	b.ResetTimer()
 	for i := range b.N {
-		r.m.cmd, r.m.rev = command(&logv1.Tick{}), &apiv1.Revision{Incarnation: 1, Index: r.index + uint64(i) + 1}
-		r.m.changeJob(r.m.s.Job(uint32(1+i%100_000)), func(s *apiv1.JobStatus) { s.Sentence = "waits" })
+		r.m.store.Command, r.m.store.Revision = command(&logv1.Tick{}), &apiv1.Revision{Incarnation: 1, Index: r.index + uint64(i) + 1}
+		r.m.store.ChangeJob(r.m.s.Job(uint32(1+i%100_000)), func(s *apiv1.JobStatus) { s.Sentence = "waits" })
 		r.m.Publish()
 	}
 }

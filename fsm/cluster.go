@@ -3,9 +3,6 @@ package fsm
 import (
 	"fmt"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-
 	"github.com/muster-hpc/muster/fsm/archive"
 	"github.com/muster-hpc/muster/fsm/blobs"
 	"github.com/muster-hpc/muster/fsm/clusterconfig"
@@ -13,7 +10,12 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/notify"
 	"github.com/muster-hpc/muster/fsm/outputs"
+	"github.com/muster-hpc/muster/fsm/parts/power"
+	"github.com/muster-hpc/muster/fsm/records"
+	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 const (
@@ -21,24 +23,22 @@ const (
 	maxMembers = 64
 	// maxExplanations bounds the reasons in one ExplainJobs, as the protocol says.
 	maxExplanations = 1000
-	// maxJobID is the highest job id that is given out.
-	maxJobID = ^uint32(0) - 1
 )
 
 // bootstrap begins the cluster's life, or a new incarnation of a state that was restored from a backup.
 func (m *Machine) bootstrap(b *logv1.Bootstrap) *logv1.Result {
 	refusal := m.checkBootstrap(b)
 	if refusal == nil && b.Configuration != nil {
-		_, refusal = planPoolNodes(&m.s.View, b.Configuration, m.rev)
+		_, refusal = power.PlanPoolNodes(&m.s.View, b.Configuration, m.store.Revision)
 	}
 	if refusal != nil {
 		if m.s.Bootstrapped() {
-			m.s.Advance(m.rev, m.cmd.ProposedAt)
+			m.s.Advance(m.store.Revision, m.store.Command.ProposedAt)
 		}
 		return txn.Refused(refusal)
 	}
-	m.rev = &apiv1.Revision{Incarnation: b.Incarnation, Index: m.rev.Index, Ordinal: m.rev.Ordinal}
-	m.s.Advance(m.rev, m.cmd.ProposedAt)
+	m.store.Revision = &apiv1.Revision{Incarnation: b.Incarnation, Index: m.store.Revision.Index, Ordinal: m.store.Revision.Ordinal}
+	m.s.Advance(m.store.Revision, m.store.Command.ProposedAt)
 	clusterID := b.ClusterId
 	if m.s.Bootstrapped() {
 		clusterID = m.s.ClusterID()
@@ -46,13 +46,13 @@ func (m *Machine) bootstrap(b *logv1.Bootstrap) *logv1.Result {
 	if b.DefaultUserLimits {
 		m.s.UseDefaultUserLimits()
 	}
-	m.s.Begin(clusterID, m.cmd.Level, b.JobIdsAbove, m.rev)
+	m.s.Begin(clusterID, m.store.Command.Level, b.JobIdsAbove, m.store.Revision)
 	if b.Configuration != nil {
 		b.Configuration.Version = "" // A printed file has one; it is never stored.
 		// Planned again, because the records carry the new incarnation's revision and time.
-		nodes, _ := planPoolNodes(&m.s.View, b.Configuration, m.rev)
-		m.storePoolNodes(b.Configuration, nodes)
-		if err := m.s.Configure(b.Configuration, m.rev); err != nil {
+		nodes, _ := power.PlanPoolNodes(&m.s.View, b.Configuration, m.store.Revision)
+		m.power.StorePoolNodes(b.Configuration, nodes)
+		if err := m.s.Configure(b.Configuration, m.store.Revision); err != nil {
 			panic("fsm: checked configuration: " + err.Error()) // checkConfiguration expanded the same lists
 		}
 	}
@@ -68,7 +68,7 @@ func (m *Machine) checkBootstrap(b *logv1.Bootstrap) *apiv1.ErrorDetail {
 		return txn.Refuse("ALREADY_BOOTSTRAPPED", "cluster", "the cluster has been bootstrapped; its incarnation is %d", m.s.Incarnation())
 	case b.Incarnation == 0:
 		return txn.Refuse("BOOTSTRAP_INVALID", "cluster", "a cluster begins with incarnation 1 or higher")
-	case b.JobIdsAbove >= maxJobID:
+	case b.JobIdsAbove >= records.MaxJobID:
 		return txn.Refuse("BOOTSTRAP_INVALID", "cluster", "no job ids are left above %d", b.JobIdsAbove)
 	case m.s.Bootstrapped() && b.ClusterId != "" && b.ClusterId != m.s.ClusterID():
 		return txn.Refuse("BOOTSTRAP_INVALID", "cluster", "the state is that of cluster %s, not %s", m.s.ClusterID(), b.ClusterId)
@@ -137,14 +137,14 @@ func (m *Machine) raiseLevel(r *logv1.RaiseLevel) (*logv1.Result, error) {
 		m.shareSteps()
 	}
 	if m.s.Level() < level.BoundedSecrets && r.Level >= level.BoundedSecrets {
-		archive.BeginEnvironmentExpiry(m.tx())
+		archive.BeginEnvironmentExpiry(m.store.Tx)
 	}
 	hasOlderJobs := m.s.Level() < level.UpgradedJobs && r.Level >= level.UpgradedJobs
 	m.s.SetLevel(r.Level)
 	if hasOlderJobs {
 		m.upgradeOlderJobs()
 	}
-	notify.ExtendChatDefaults(m.tx())
+	notify.ExtendChatDefaults(m.store.Tx)
 	return &logv1.Result{}, nil
 }
 
@@ -153,7 +153,7 @@ func (m *Machine) explainJobs(e *logv1.ExplainJobs) *logv1.Result {
 	if len(e.Reasons) > maxExplanations {
 		return txn.Refused(txn.Refuse("TOO_MANY", "reasons", "%d reasons came at once; at most %d may", len(e.Reasons), maxExplanations))
 	}
-	m.showStepProgress(e.Steps)
+	m.launch.ShowStepProgress(e.Steps)
 	for _, r := range e.Reasons {
 		job := m.s.Job(r.JobId)
 		if job == nil || job.Status.State != apiv1.JobState_JOB_STATE_PENDING || job.Status.Dependency != "" {
@@ -164,10 +164,10 @@ func (m *Machine) explainJobs(e *logv1.ExplainJobs) *logv1.Result {
 		if unchanged && m.s.Level() < level.DigestWithoutText {
 			continue
 		}
-		m.changeJob(job, func(s *apiv1.JobStatus) {
+		m.store.ChangeJob(job, func(s *apiv1.JobStatus) {
 			s.Reason, s.Sentence, s.Obstacle = r.Reason, r.Sentence, r.Obstacle
 			if r.Obstacle.GetKind() == apiv1.Obstacle_KIND_SCHEDULER_FAULT && s.Held != 0 {
-				m.noteHeldByMuster(s)
+				m.store.NoteHeldByMuster(s)
 			}
 		})
 	}
@@ -182,18 +182,34 @@ func (m *Machine) prune(p *logv1.Prune) *logv1.Result {
 		if job == nil || !state.Ended(job.Status.State) || job.Status.Completing {
 			continue
 		}
-		blobs.Release(m.tx(), blobs.OfSpec(job.Spec)...)
+		blobs.Release(m.store.Tx, blobs.OfSpec(job.Spec)...)
 		for step := range m.s.Steps(id) {
-			blobs.Release(m.tx(), step.Spec.EnvironmentBlob)
+			blobs.Release(m.store.Tx, step.Spec.EnvironmentBlob)
 		}
 		for a := range m.s.Attempts(id) {
-			blobs.Release(m.tx(), a.ScriptBlob)
+			blobs.Release(m.store.Tx, a.ScriptBlob)
 		}
-		blobs.DropGenerated(m.tx(), outputs.OfJobAndAttempts(&m.s.View, job)...)
+		blobs.DropGenerated(m.store.Tx, outputs.OfJobAndAttempts(&m.s.View, job)...)
 		m.s.RemoveJob(id)
 		result.JobIds = append(result.JobIds, id)
 	}
-	blobs.RemoveUnused(m.tx(), p.Blobs)
-	blobs.PruneUploads(m.tx(), p)
+	blobs.RemoveUnused(m.store.Tx, p.Blobs)
+	blobs.PruneUploads(m.store.Tx, p)
 	return result
+}
+
+// tick lets state time pass for nodes, reservations and usage.
+func (m *Machine) tick(t *logv1.Tick) *logv1.Result {
+	m.nodes.Tick()
+	m.store.Reservations.Advance(m.store.Tx)
+	if t.GetCharge() {
+		m.devices.ChargeRunning()
+		if m.store.Reservations.Book(&m.s.View).Len() > 0 {
+			reservations.CountUsage(m.store.Tx)
+		}
+	}
+	if t.GetOutage() {
+		m.recordOutage(m.store.Now())
+	}
+	return &logv1.Result{}
 }

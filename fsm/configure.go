@@ -3,6 +3,7 @@ package fsm
 import (
 	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/parts/power"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -10,7 +11,7 @@ import (
 // configure replaces the configuration, and changes the accounts with it. Everything is checked before anything is stored. Jobs
 // that run, or wait in a partition that is gone, stay as they are.
 func (m *Machine) configure(c *logv1.Configure) *logv1.Result {
-	c.Configuration = withKeptPools(&m.s.View, c) // The entry is not shared, and the audit record is made from it.
+	c.Configuration = power.WithKeptPools(&m.s.View, c) // The entry is not shared, and the audit record is made from it.
 	if refusal := clusterconfig.CheckConfigure(&m.s.View, c); refusal != nil {
 		return txn.Refused(refusal)
 	}
@@ -18,20 +19,20 @@ func (m *Machine) configure(c *logv1.Configure) *logv1.Result {
 	if refusal != nil {
 		return txn.Refused(refusal)
 	}
-	nodes, refusal := planPoolNodes(&m.s.View, c.Configuration, m.rev)
+	nodes, refusal := power.PlanPoolNodes(&m.s.View, c.Configuration, m.store.Revision)
 	if refusal != nil {
 		return txn.Refused(refusal)
 	}
-	clusterconfig.RecordChange(m.tx(), c.Configuration, entries)
+	clusterconfig.RecordChange(m.store.Tx, c.Configuration, entries)
 	if c.FollowedFile != nil {
-		clusterconfig.RecordFollowedFile(m.tx(), c.FollowedFile)
+		clusterconfig.RecordFollowedFile(m.store.Tx, c.FollowedFile)
 	}
-	m.storePoolNodes(c.Configuration, nodes)
+	m.power.StorePoolNodes(c.Configuration, nodes)
 	if c.Accounts != nil {
-		clusterconfig.StoreAccounts(m.tx(), entries)
+		clusterconfig.StoreAccounts(m.store.Tx, entries)
 	}
 	deadline := longestDeadline(&m.s.View)
-	if err := m.s.Configure(c.Configuration, m.rev); err != nil {
+	if err := m.s.Configure(c.Configuration, m.store.Revision); err != nil {
 		panic("fsm: checked configuration: " + err.Error()) // CheckConfiguration expanded the same lists
 	}
 	m.keepFormerLease(deadline)
@@ -42,7 +43,7 @@ func (m *Machine) configure(c *logv1.Configure) *logv1.Result {
 func Preview(v *View, c *logv1.Configure) (*View, *apiv1.ErrorDetail) {
 	configuration := v.Configuration()
 	if c.Configuration != nil {
-		configuration = withKeptPools(v, c)
+		configuration = power.WithKeptPools(v, c)
 		if refusal := clusterconfig.CheckConfigure(v, &logv1.Configure{Configuration: configuration, Expected: c.Expected}); refusal != nil {
 			return nil, refusal
 		}
@@ -51,7 +52,7 @@ func Preview(v *View, c *logv1.Configure) (*View, *apiv1.ErrorDetail) {
 	if refusal != nil {
 		return nil, refusal
 	}
-	nodes, refusal := planPoolNodes(v, configuration, v.Revision())
+	nodes, refusal := power.PlanPoolNodes(v, configuration, v.Revision())
 	if refusal != nil {
 		return nil, refusal
 	}
@@ -63,9 +64,9 @@ func Preview(v *View, c *logv1.Configure) (*View, *apiv1.ErrorDetail) {
 }
 
 func (m *Machine) changeReservation(c *logv1.ChangeReservation) *logv1.Result {
-	result := m.reservations.Change(m.tx(), c)
+	result := m.store.Reservations.Change(m.store.Tx, c)
 	if updated := c.GetRequest().GetUpdate(); updated != nil && result.Refusal == nil {
-		m.moveCapsIn(updated.Name)
+		m.launch.MoveCapsIn(updated.Name)
 	}
 	return result
 }

@@ -35,7 +35,7 @@ func (r *rig) callerByHash(hash []byte) *apiv1.Principal {
 func (r *rig) linkRequest(origin apiv1.CredentialOrigin) *logv1.ChangeTokens {
 	return &logv1.ChangeTokens{
 		Change: &logv1.ChangeTokens_CreateLink{CreateLink: &apiv1.CreateConsoleLinkRequest{SecretSha256: r.newSecretHash()}},
-		Origin: origin, CredentialExpireTime: &timestamppb.Timestamp{Seconds: r.m.now().Seconds + 600, Nanos: r.m.now().Nanos},
+		Origin: origin, CredentialExpireTime: &timestamppb.Timestamp{Seconds: r.m.store.Now().Seconds + 600, Nanos: r.m.store.Now().Nanos},
 	}
 }
 

@@ -6,10 +6,11 @@
 //	machine.go     Machine, Apply, Publish and Restore
 //	gate.go        the steps that every command passes
 //	operations.go  a row for each operation: its handler, callers, audit and forwarding
+//	parts.go       the parts, the calls between them, and what runs at the end of a command
 //
-// This package has the handlers for jobs, attempts, steps, nodes, pools and restores, which change each other within one command.
-// Every other subject is a package below internal/ that gets a txn.Tx or a View, and never the Machine; README.md lists them.
-// compat.go exports what other programs use of those. The state itself, with its tables, indexes and snapshots, is fsm/state.
+// This package applies only the commands about the cluster itself. Jobs, attempts, nodes, pools and restores belong to the packages
+// below parts/, which own their queues and never see the Machine; README.md lists them in their order. The state itself, with its
+// tables, indexes and snapshots, is fsm/state.
 //
 // Invariants, checked by CheckInvariants:
 //   - a device of a node belongs to at most one attempt, and stays with it until the node has accounted for the attempt;

@@ -7,6 +7,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/drills"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -104,7 +105,7 @@ func TestANodeThatFailsDuringADrillIsBlamed(t *testing.T) {
 	s := startDrilled(t, apiv1.Drill_KIND_CRASH)
 	s.must(member, &logv1.EndAttempt{JobId: s.job, Fence: s.fence, Failure: classHardware, Sentence: "n1 is dead", FaultNode: 1})
 	s.tell(&logv1.AttemptReaped{})
-	if a := s.attempt(); a.Failure != classHardware || !isBlamed(a, s.m.s.Node(1)) {
+	if a := s.attempt(); a.Failure != classHardware || !records.IsBlamed(a, s.m.s.Node(1)) {
 		t.Errorf("the failure was excused: %s", text(a))
 	}
 }

@@ -5,36 +5,36 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-
 	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/archive"
 	"github.com/muster-hpc/muster/fsm/audit"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/parts/depend"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/requests"
 	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 // command passes one command through the gates and applies it. An error stops the replica.
 func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command, needs uint32) (*logv1.Result, error) {
 	incarnation := m.s.Incarnation()
 	begins := cmd.GetBootstrap() != nil && cmd.GetBootstrap().Incarnation > incarnation
-	m.cmd = cmd
-	m.rev = &apiv1.Revision{Incarnation: incarnation, Index: index, Ordinal: ordinal}
+	m.store.Tx = txn.Tx{State: m.s, Command: cmd, Revision: &apiv1.Revision{Incarnation: incarnation, Index: index, Ordinal: ordinal}}
 
 	op := callOf(cmd)
 	if refusal := m.gate(op, cmd, term, needs); refusal != nil {
 		if m.s.Bootstrapped() {
 			m.advance(m.proposed(cmd))
 		}
-		return &logv1.Result{Refusal: refusal, Revision: m.rev}, nil
+		return &logv1.Result{Refusal: refusal, Revision: m.store.Revision}, nil
 	}
 	if !begins {
 		m.advance(cmd.ProposedAt)
 	}
-	requests.Expire(m.tx())
+	requests.Expire(m.store.Tx)
 
 	var id state.RequestID
 	if cmd.RequestId != "" {
@@ -42,35 +42,27 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 		var refusal *apiv1.ErrorDetail
 		switch id, remembered, refusal = requests.FindRepeated(&m.s.View, cmd); {
 		case refusal != nil:
-			return &logv1.Result{Refusal: refusal, Revision: m.rev}, nil
+			return &logv1.Result{Refusal: refusal, Revision: m.store.Revision}, nil
 		case remembered != nil:
 			return remembered, nil
 		}
 	}
-	if refusal := checkArchiveLookup(&m.s.View, cmd); refusal != nil {
-		return &logv1.Result{Refusal: refusal, Revision: m.rev}, nil
+	if refusal := depend.CheckArchiveLookup(&m.s.View, cmd); refusal != nil {
+		return &logv1.Result{Refusal: refusal, Revision: m.store.Revision}, nil
 	}
-	standIns := archive.PutStandIns(m.tx(), cmd.ArchiveLookup)
+	standIns := archive.PutStandIns(m.store.Tx, cmd.ArchiveLookup)
 	configuration := m.s.Configuration()
 	result, err := m.dispatch(op, cmd)
 	if err != nil {
 		return nil, err
 	}
 	if op.isAudited(cmd) {
-		audit.RecordCommand(m.tx(), op.name, op.message, configuration, result)
+		audit.RecordCommand(m.store.Tx, op.name, op.message, configuration, result)
 	}
-	m.reviewDiagnoses()
-	m.releaseWaiting()
-	archive.RemoveStandIns(m.tx(), standIns)
-	m.releaseUnusableKept()
-	m.reviewRepairs()
-	m.resumeLenders()
-	m.releaseDueNodes()
-	m.issueReboots()
-	m.dueForRepair = nil // The next tick looks at what was queued since.
-	result.Revision = m.rev
+	m.settle(standIns)
+	result.Revision = m.store.Revision
 	if cmd.RequestId != "" && m.s.Bootstrapped() {
-		if err := m.requests.Remember(m.tx(), id, result); err != nil {
+		if err := m.requests.Remember(m.store.Tx, id, result); err != nil {
 			return nil, err
 		}
 	}
@@ -80,7 +72,7 @@ func (m *Machine) command(index, term uint64, ordinal uint32, cmd *logv1.Command
 // proposed returns the command's time if it is one, and the state's otherwise.
 func (m *Machine) proposed(cmd *logv1.Command) *timestamppb.Timestamp {
 	if cmd.ProposedAt.CheckValid() != nil {
-		return m.now()
+		return m.store.Now()
 	}
 	return cmd.ProposedAt
 }
@@ -127,7 +119,7 @@ func authorise(v *View, op call, cmd *logv1.Command) *apiv1.ErrorDetail {
 		return nil
 	case cmd.GetSubmitJobs() != nil:
 		return txn.Refuse("SUBMITTER_NOT_USER", "principal", "only a user can submit jobs; %s is a machine", p.Name)
-	case p.Kind == nodeKind:
+	case p.Kind == records.NodeKind:
 		return txn.Refuse("PERMISSION_DENIED", "node "+p.Name, "node %s may not do this (%s)", p.Name, op.name)
 	}
 	return txn.Refuse("PERMISSION_DENIED", "user "+p.Name, "user %s may not do this (%s); ask an operator", p.Name, op.name)
@@ -145,9 +137,3 @@ func (m *Machine) dispatch(op call, cmd *logv1.Command) (*logv1.Result, error) {
 	}
 	return op.apply(m, op.message)
 }
-
-const (
-	userKind   = apiv1.PrincipalKind_PRINCIPAL_KIND_USER
-	nodeKind   = apiv1.PrincipalKind_PRINCIPAL_KIND_NODE
-	memberKind = apiv1.PrincipalKind_PRINCIPAL_KIND_MEMBER
-)

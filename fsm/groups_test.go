@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/parts/attempts"
+	"github.com/muster-hpc/muster/fsm/parts/blame"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -121,10 +123,10 @@ func TestANodeThatReturnsToItsSlotIsNotEndedByReportsUnderItsOldToken(t *testing
 	}
 	g.report(2, g.job, g.fence, &logv1.AttemptReaped{})
 	a := g.attempt()
-	if token := FenceOn(a, 2); token.Placement <= g.fence.Placement || len(a.Membership.Changes) != 1 || !slices.Contains(a.Unaccounted, 2) {
+	if token := attempts.FenceOn(a, 2); token.Placement <= g.fence.Placement || len(a.Membership.Changes) != 1 || !slices.Contains(a.Unaccounted, 2) {
 		t.Errorf("the repeated report has had an effect: %s", text(a))
 	}
-	if refusal := g.commit(g.job, FenceOn(a, 2), 10); refusal != "" {
+	if refusal := g.commit(g.job, attempts.FenceOn(a, 2), 10); refusal != "" {
 		t.Errorf("a commit under the new token: %q", refusal)
 	}
 }
@@ -173,7 +175,7 @@ func TestReportsNeitherDrainANodeNorPushOutItsFailures(t *testing.T) {
 
 	faults := []*apiv1.NodeFault{{Time: g.stamp(), Sentence: "a real one"}}
 	for range 40 {
-		faults = withFault(faults, &apiv1.NodeFault{Time: g.stamp(), Reported: true})
+		faults = blame.WithFault(faults, &apiv1.NodeFault{Time: g.stamp(), Reported: true})
 	}
 	if len(faults) != 16 || faults[0].Reported {
 		t.Errorf("the history is %v", faults)

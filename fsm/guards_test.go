@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/fsm/blobs"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -155,7 +156,7 @@ func TestTopNeitherCopiesNorChangesWhatAnOperatorSet(t *testing.T) {
 		if reason := firstReason(r.do(alice, topOf(fixed))); reason != "PERMISSION_DENIED" {
 			t.Errorf("%v: top of the job itself: %q", set, reason)
 		}
-		if priority(fixed) != want || priority(younger) != basePriority || priority(older) >= basePriority {
+		if priority(fixed) != want || priority(younger) != records.BasePriority || priority(older) >= records.BasePriority {
 			t.Errorf("%v: the priorities are %d, %d, %d", set, priority(fixed), priority(older), priority(younger))
 		}
 	}

@@ -5,21 +5,16 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-
 	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/parts/outcome"
 	"github.com/muster-hpc/muster/fsm/records"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-const (
-	// maxTerms bounds the leader terms that the state remembers. The position of an agent that was away for more elections is
-	// judged by its job id alone.
-	maxTerms = 128
-	// rollbackStepGap is how many step ids an attempt skips after a rollback: its nodes know steps that the state has lost.
-	rollbackStepGap = 10_000
-)
+// maxTerms bounds the leader terms that the state remembers. The position of an agent that was away for more elections is
+// judged by its job id alone.
+const maxTerms = 128
 
 // PositionOf returns where a view is in the history of its cluster.
 func PositionOf(v *View) *logv1.Position {
@@ -69,47 +64,17 @@ func (m *Machine) noteTerm(index, term uint64, cmd *logv1.Command) {
 // noteRollback records a rollback, and launches again what was being launched: a node may hold other work under the same job id and
 // fence from the lost history.
 func (m *Machine) noteRollback(rollback *logv1.Rollback) {
-	identity.SuspendJoinTokens(m.tx())
+	identity.SuspendJoinTokens(m.store.Tx)
 	if rollback.Restore != nil {
 		m.s.SetRollback(rollback)
-		m.beginRestore()
+		m.restore.Begin()
 		return
 	}
 	rollback.Restore = records.LastRestore(&m.s.View) // replaced controllers stay refused
 	m.s.SetRollback(rollback)
 	for _, a := range slices.Collect(m.s.LiveAttempts()) {
-		if a.State == attemptPreparing {
-			m.finishAttempt(a, ending{class: classLaunch, sentence: "the controllers' state went back in time during the launch"})
+		if a.State == records.AttemptPreparing {
+			m.attempts.Finish(a, outcome.Ending{Class: records.ClassLaunch, Message: "the controllers' state went back in time during the launch"})
 		}
 	}
-}
-
-// endedByLostOrder reports whether a step was ended by a preemption, requeue or cancellation that a rollback has lost. Its exit code then
-// says nothing about the job, which has neither failed nor completed.
-func (m *Machine) endedByLostOrder(a *apiv1.Attempt, step *apiv1.Step, e *logv1.StepEnded) bool {
-	survivedRollback := m.s.Rollback() != nil && a.Fence.Incarnation < m.s.Incarnation()
-	if m.s.Level() < level.History || !survivedRollback || a.State != attemptRunning {
-		return false
-	}
-	if a.Notice != nil || step.Ending || e.TimeLimit || e.Deadline {
-		return false
-	}
-	if e.GraceSignalled {
-		return true
-	}
-	first, hasFirst := firstStepID(m.s.Job(a.JobId).Spec.Kind)
-	endedByItself := func(x *apiv1.TaskExit) bool { return !x.EndedBySupervisor || x.LaunchError != "" }
-	return hasFirst && step.Id == first && len(e.Exits) > 0 && !slices.ContainsFunc(e.Exits, endedByItself)
-}
-
-// skipLostSteps returns the id for a new step of an attempt, given the next one in order and the attempt's last step, if any.
-func (m *Machine) skipLostSteps(id uint32, a *apiv1.Attempt, last *apiv1.Step) uint32 {
-	rollback := m.s.Rollback()
-	if rollback == nil || a.Fence.Incarnation == m.s.Incarnation() || id >= maxSteps {
-		return id
-	}
-	if last != nil && !records.Later(rollback.Time, last.CreateTime) {
-		return id // skipped already
-	}
-	return id + min(rollbackStepGap, (maxSteps-id)/2)
 }

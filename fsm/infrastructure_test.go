@@ -4,10 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-
-	"github.com/muster-hpc/muster/fsm/level"
 )
 
 // faultyJob is a batch job that runs on n1 and n2.
@@ -201,7 +201,7 @@ func TestAStepWithAKilledTaskDoesNotComplete(t *testing.T) {
 		j := startFaultyJob(t, featureLevel, nil)
 		step := j.runStep()
 		j.report(1, j.id, j.fence, &logv1.StepEnded{StepId: step, Exits: exits(0, 1, 0, 0)})
-		j.report(2, j.id, j.fence, &logv1.StepEnded{StepId: step, Exits: []*apiv1.TaskExit{{FirstRank: 1, Count: 1, Signal: sigkill, EndedBySupervisor: true}}})
+		j.report(2, j.id, j.fence, &logv1.StepEnded{StepId: step, Exits: []*apiv1.TaskExit{{FirstRank: 1, Count: 1, Signal: records.SIGKILL, EndedBySupervisor: true}}})
 		if got := j.check().Step(j.id, 1, step).State; got != want {
 			t.Errorf("at level %d the step is %v", featureLevel, got)
 		}

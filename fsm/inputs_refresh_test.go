@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/parts/depend"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -118,7 +119,7 @@ func TestChangedDependencyReplacesTheInputs(t *testing.T) {
 func TestRequeueLooksUpTheDependenciesOfAFinishedJob(t *testing.T) {
 	p := newPipeline(t, level.FreshInputs)
 	p.runToEnd(p.consumer, `{}`, 0)
-	dependents := requeuedDependents(&p.m.s.View, p.consumer)
+	dependents := depend.RequeuedDependents(&p.m.s.View, p.consumer)
 	if len(dependents) != 1 || dependents[0].Conditions[0].Job != p.producer {
 		t.Errorf("the requeue would look up %v in the history, want job %d", dependents, p.producer)
 	}

@@ -5,12 +5,14 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/parts/attempts"
+	"github.com/muster-hpc/muster/fsm/parts/devices"
+	"github.com/muster-hpc/muster/fsm/parts/launch"
 	"github.com/muster-hpc/muster/fsm/records"
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/suspension"
-
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // CheckInvariants recomputes from the records what must hold in every published state, and returns the first violation: the
@@ -61,21 +63,21 @@ func checkJob(v *View, job *apiv1.Job) error {
 		if err := checkRecovering(v, job, a); err != nil {
 			return fmt.Errorf("attempt %d: %w", a.Number, err)
 		}
-		if last = a.State; last != attemptEnded {
+		if last = a.State; last != records.AttemptEnded {
 			open = a
 		}
 	}
 	s := job.Status
 	var consistent bool
 	switch {
-	case last == attemptPreparing:
-		consistent = s.State == jobConfiguring && !s.Completing
-	case last == attemptRunning:
-		consistent = s.State == jobRunning && !s.Completing
+	case last == records.AttemptPreparing:
+		consistent = s.State == records.JobConfiguring && !s.Completing
+	case last == records.AttemptRunning:
+		consistent = s.State == records.JobRunning && !s.Completing
 	case open != nil:
-		consistent = (s.State == jobConfiguring || s.State == jobRunning) && s.Completing
+		consistent = (s.State == records.JobConfiguring || s.State == records.JobRunning) && s.Completing
 	default:
-		consistent = (s.State == jobPending || state.Ended(s.State)) && !s.Completing
+		consistent = (s.State == records.JobPending || state.Ended(s.State)) && !s.Completing
 	}
 	if !consistent {
 		return fmt.Errorf("it is %s (completing: %t) and its last attempt is %s", s.State, s.Completing, last)
@@ -88,18 +90,18 @@ func checkJob(v *View, job *apiv1.Job) error {
 
 func checkAttempt(v *View, a *apiv1.Attempt) error {
 	inPlace := records.NodesOf(a.Placement)
-	live := a.State == attemptPreparing || a.State == attemptRunning
+	live := a.State == records.AttemptPreparing || a.State == records.AttemptRunning
 	if live {
 		// Only what runs and does not stop itself outlives the silence of its node, and with it the epoch.
-		endures := a.State == attemptRunning && !v.Job(a.JobId).Spec.AutomaticRecovery
+		endures := a.State == records.AttemptRunning && !v.Job(a.JobId).Spec.AutomaticRecovery
 		for i, number := range inPlace {
 			n := v.Node(number)
-			same := n.State == nodeUp && n.Epoch == a.Placement.Epochs[i]
-			silent := endures && n.Epoch > a.Placement.Epochs[i] && (n.State == nodeUp || n.LostOnSilence)
-			if a.State == attemptRunning && v.Job(a.JobId).Spec.NoKill && !slices.Contains(a.Unaccounted, number) {
+			same := n.State == records.NodeUp && n.Epoch == a.Placement.Epochs[i]
+			silent := endures && n.Epoch > a.Placement.Epochs[i] && (n.State == records.NodeUp || n.LostOnSilence)
+			if a.State == records.AttemptRunning && v.Job(a.JobId).Spec.NoKill && !slices.Contains(a.Unaccounted, number) {
 				continue // lost: it goes on without it
 			}
-			if isVacant(a, number) {
+			if records.IsVacant(a, number) {
 				continue
 			}
 			if !slices.Contains(a.Unaccounted, number) || !same && !silent {
@@ -108,17 +110,17 @@ func checkAttempt(v *View, a *apiv1.Attempt) error {
 			}
 		}
 	}
-	if s := a.Suspension; suspension.Holds(s) != (live && (s.GetByOperator() || len(borrowers(v, a)) > 0)) {
-		return fmt.Errorf("it is %s, jobs %v have CPUs of it, and its suspension is %v", a.State, borrowers(v, a), s)
+	if s := a.Suspension; suspension.Holds(s) != (live && (s.GetByOperator() || len(devices.Preemptors(v, a)) > 0)) {
+		return fmt.Errorf("it is %s, jobs %v have CPUs of it, and its suspension is %v", a.State, devices.Preemptors(v, a), s)
 	}
-	if !live && a.OutputsBlob != "" && a.FinalState != jobCompleted {
+	if !live && a.OutputsBlob != "" && a.FinalState != records.JobCompleted {
 		return fmt.Errorf("it has outputs and did not end well: %s", a.FinalState)
 	}
-	if (len(a.Unaccounted) == 0) != (a.State == attemptEnded) {
+	if (len(a.Unaccounted) == 0) != (a.State == records.AttemptEnded) {
 		return fmt.Errorf("it is %s with unaccounted nodes %v", a.State, a.Unaccounted)
 	}
 	for _, number := range a.Unaccounted {
-		if h, _ := holding(a, number); h == nil {
+		if h, _ := records.HeldOn(a, number); h == nil {
 			return fmt.Errorf("node %d has not confirmed its cleanup and holds nothing of it", number)
 		}
 	}
@@ -132,9 +134,9 @@ func checkAttempt(v *View, a *apiv1.Attempt) error {
 			return fmt.Errorf("step %d is %s with unreported nodes %v", step.Id, step.State, step.Unreported)
 		case !ended && !live && !step.Ending:
 			return fmt.Errorf("step %d is not being ended", step.Id)
-		case step.State == apiv1.StepState_STEP_STATE_RUNNING && AwaitsFormerHolder(a, step):
+		case step.State == apiv1.StepState_STEP_STATE_RUNNING && attempts.AwaitsFormerHolder(a, step):
 			return fmt.Errorf("step %d runs in a slot whose former node has not confirmed its cleanup", step.Id)
-		case !ended && a.State == attemptEnded:
+		case !ended && a.State == records.AttemptEnded:
 			return fmt.Errorf("step %d outlives it", step.Id)
 		}
 	}
@@ -154,8 +156,8 @@ func checkStepDevices(v *View, a *apiv1.Attempt) error {
 				if a.Membership != nil && !slices.Contains(step.Unreported, number) {
 					continue // It may have left the attempt.
 				}
-				h, _ := holding(a, number)
-				if h == nil || shape.Without(g.CpuMask, h.cpus) != nil || shape.Without(g.GpuMask, h.gpus) != nil || shape.GresWithout(g.Gres, h.gres) != nil {
+				h, _ := records.HeldOn(a, number)
+				if h == nil || shape.Without(g.CpuMask, h.CPUs) != nil || shape.Without(g.GpuMask, h.GPUs) != nil || shape.GresWithout(g.Gres, h.Gres) != nil {
 					return fmt.Errorf("step %d has devices of node %d that it has not", step.Id, number)
 				}
 			}
@@ -163,7 +165,7 @@ func checkStepDevices(v *View, a *apiv1.Attempt) error {
 		if step.Id == BatchStep {
 			continue
 		}
-		holdOf(step, func(number uint32, h shape.Hold) {
+		launch.HoldOf(step, func(number uint32, h shape.Hold) {
 			u := uses[number]
 			if u == nil {
 				u = &shape.Hold{}
@@ -174,8 +176,8 @@ func checkStepDevices(v *View, a *apiv1.Attempt) error {
 			}
 			u.CPUMask, u.GPUMask, u.Gres = shape.Union(u.CPUMask, h.CPUMask), shape.Union(u.GPUMask, h.GPUMask), shape.GresUnion(u.Gres, h.Gres)
 			if u.MemoryMB += h.MemoryMB; h.MemoryMB > 0 {
-				if has, _ := holding(a, number); has.memory > 0 && u.MemoryMB > has.memory {
-					wrong = fmt.Errorf("steps have %d MiB of node %d for themselves; it has %d", u.MemoryMB, number, has.memory)
+				if has, _ := records.HeldOn(a, number); has.MemoryMB > 0 && u.MemoryMB > has.MemoryMB {
+					wrong = fmt.Errorf("steps have %d MiB of node %d for themselves; it has %d", u.MemoryMB, number, has.MemoryMB)
 				}
 			}
 		})
@@ -193,7 +195,7 @@ func checkDevices(v *View) error {
 		lent       []uint64
 	}
 	uses := make(map[uint32]*use)
-	own := func(a *apiv1.Attempt, number uint32, h *held) error {
+	own := func(a *apiv1.Attempt, number uint32, h *records.Held) error {
 		u := uses[number]
 		if u == nil {
 			u = &use{}
@@ -201,30 +203,30 @@ func checkDevices(v *View) error {
 		}
 		contested := slices.ContainsFunc(u.owners, func(owner uint64) bool {
 			o := v.Attempt(state.UnpackAttempt(owner))
-			return shape.Overlap(cpusOn(o, number), h.cpus) && !lends(o, a.JobId) && !lends(a, o.JobId)
+			return shape.Overlap(records.CPUsOn(o, number), h.CPUs) && !records.IsSuspendedFor(o, a.JobId) && !records.IsSuspendedFor(a, o.JobId)
 		})
-		u.lent = shape.Union(u.lent, shape.Common(u.cpus, h.cpus))
-		if contested || shape.Overlap(u.gpus, h.gpus) || shape.GresOverlap(u.gres, h.gres) {
+		u.lent = shape.Union(u.lent, shape.Common(u.cpus, h.CPUs))
+		if contested || shape.Overlap(u.gpus, h.GPUs) || shape.GresOverlap(u.gres, h.Gres) {
 			return fmt.Errorf("devices of node %d belong to job %d, attempt %d, and to another of %v too", number, a.JobId, a.Number, u.owners)
 		}
-		u.cpus, u.gpus, u.memory = shape.Union(u.cpus, h.cpus), shape.Union(u.gpus, h.gpus), u.memory+h.memory
-		u.gres = shape.GresUnion(u.gres, h.gres)
+		u.cpus, u.gpus, u.memory = shape.Union(u.cpus, h.CPUs), shape.Union(u.gpus, h.GPUs), u.memory+h.MemoryMB
+		u.gres = shape.GresUnion(u.gres, h.Gres)
 		u.owners = append(u.owners, state.PackAttempt(a.JobId, a.Number))
 		return nil
 	}
 	for j := range v.Jobs(0) {
 		for a := range v.Attempts(j.Id) {
 			for _, number := range a.Unaccounted {
-				h, _ := holding(a, number)
+				h, _ := records.HeldOn(a, number)
 				if err := own(a, number, h); err != nil {
 					return err
 				}
 			}
 			for _, l := range a.Kept {
-				if err := own(a, l.Node, &held{cpus: l.CpuMask, gpus: l.GpuMask, memory: l.MemoryMb, gres: l.Gres}); err != nil {
+				if err := own(a, l.Node, &records.Held{CPUs: l.CpuMask, GPUs: l.GpuMask, MemoryMB: l.MemoryMb, Gres: l.Gres}); err != nil {
 					return err
 				}
-				if !isKeptUsable(v.Node(l.Node), l) {
+				if !devices.IsKeptUsable(v.Node(l.Node), l) {
 					return fmt.Errorf("node %d is kept for job %d and of no use to it", l.Node, j.Id)
 				}
 			}

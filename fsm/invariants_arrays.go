@@ -3,10 +3,11 @@ package fsm
 import (
 	"fmt"
 
+	"github.com/muster-hpc/muster/fsm/parts/depend"
+	"github.com/muster-hpc/muster/fsm/records"
+	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-
-	"github.com/muster-hpc/muster/fsm/state"
 )
 
 // checkArrays checks that each element of an array belongs to one record, that only single ones have had nodes, and that nobody waits for what has
@@ -45,16 +46,16 @@ func checkWaiting(v *View, job *apiv1.Job) error {
 	if job.Status.Dependency == "" {
 		return nil
 	}
-	if job.Status.State != jobPending && !state.Ended(job.Status.State) {
+	if job.Status.State != records.JobPending && !state.Ended(job.Status.State) {
 		return fmt.Errorf("it is %s and depends on %s", job.Status.State, job.Status.Dependency)
 	}
-	if job.Status.State != jobPending {
+	if job.Status.State != records.JobPending {
 		return nil
 	}
-	all, _ := left(job)
+	all, _ := depend.OpenConditions(job)
 	for _, c := range all {
 		if now := c; !c.Never {
-			if result, _ := verdictOn(v, job, &now); result != waiting || now != c {
+			if result, _ := depend.VerdictOn(v, job, &now); result != depend.Waiting || now != c {
 				return fmt.Errorf("it waits for %s, which is known", c)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/parts/power"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -50,13 +51,13 @@ func checkPoolNode(v *View, n *apiv1.Node) error {
 	switch {
 	case pools.Configured(v, n.Power.Pool) == nil:
 		return fmt.Errorf("its pool %s does not exist", n.Power.Pool)
-	case pools.IsOff(n) && n.State != nodeDown:
+	case pools.IsOff(n) && n.State != records.NodeDown:
 		return fmt.Errorf("it is %s", n.State)
 	case n.Power.State == pools.Starting && len(n.Owners) > 0:
 		return fmt.Errorf("it has the owners %v", n.Owners)
 	case n.Power.JoinTokenId != "" && n.Power.State != pools.Starting:
 		return fmt.Errorf("it has the join token %s", n.Power.JoinTokenId)
-	case isDueForRelease(n) && records.OpenRestore(v) == nil:
+	case power.IsDueForRelease(n) && records.OpenRestore(v) == nil:
 		return fmt.Errorf("it waits for its release with the owners %v", n.Owners)
 	}
 	return nil

@@ -4,28 +4,27 @@ import (
 	"fmt"
 	"slices"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // checkRecovering checks what an attempt has for the recovery of its job: nodes are kept only for a job that can use them, and it began from a
 // checkpoint of an attempt before it.
 func checkRecovering(v *View, job *apiv1.Job, a *apiv1.Attempt) error {
-	waits := a.Number == job.Status.Attempt && !records.IsLive(a) && a.FinalState == jobPending && job.Status.Held == 0
+	waits := a.Number == job.Status.Attempt && !records.IsLive(a) && a.FinalState == records.JobPending && job.Status.Held == 0
 	switch {
 	case a.KeepUntil != nil && !waits:
 		return fmt.Errorf("it is %s and keeps nodes until %v for a job that is not waiting to restart", a.State, a.KeepUntil.AsTime())
 	case len(a.Kept) > 0 && a.KeepUntil == nil && !records.IsLive(a):
 		return fmt.Errorf("it has ended and has %d nodes for ever", len(a.Kept))
-	case diagnosis.IsOpen(a.Diagnosis) && (!waits || a.State != attemptEnding):
+	case diagnosis.IsOpen(a.Diagnosis) && (!waits || a.State != records.AttemptEnding):
 		return fmt.Errorf("it is %s, and its diagnosis is open", a.State)
 	case a.PairSearch != nil && !diagnosis.IsOpen(a.Diagnosis):
 		return fmt.Errorf("it is in round %d of a search in pairs, and has no open diagnosis", a.PairSearch.Round)
-	case len(a.UndiagnosedSteps) > 0 && a.State != attemptRunning:
+	case len(a.UndiagnosedSteps) > 0 && a.State != records.AttemptRunning:
 		return fmt.Errorf("it is %s, and the diagnoses of steps %v are open", a.State, a.UndiagnosedSteps)
 	case a.Resume != nil && (a.StartTime == nil || a.Resume.Attempt >= a.Number):
 		return fmt.Errorf("it resumes from %s, which attempt %d wrote", a.Resume.Path, a.Resume.Attempt)

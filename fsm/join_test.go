@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/records"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
@@ -25,7 +26,7 @@ func TestAJoinOfAFormerBootThatComesLateChangesNothing(t *testing.T) {
 	if s := r.status(job); s.State != jobRunning || s.Completing {
 		t.Errorf("the job is %s", text(s))
 	}
-	if n := r.check().Node(1); n.Epoch != before.Epoch || !sameInstance(n.Instance, before.Instance) {
+	if n := r.check().Node(1); n.Epoch != before.Epoch || !records.IsSameInstance(n.Instance, before.Instance) {
 		t.Errorf("the node is %v; it was %v", n, before)
 	}
 	if result := r.must(agentOf("n1"), rejoin("second", "2", 0)); result.NodeEpoch != before.Epoch {
@@ -47,7 +48,7 @@ func TestFormerBootsAreRememberedUpToABound(t *testing.T) {
 func TestOneNodeCannotUseUpTheJobIDs(t *testing.T) {
 	r := twoNodes(t)
 	next := r.check().NextJobID()
-	for _, highest := range []uint32{next + maxJobIDJump, maxJobID - 1, ^uint32(0)} {
+	for _, highest := range []uint32{next + maxJobIDJump, records.MaxJobID - 1, ^uint32(0)} {
 		if got := r.do(agentOf("n1"), rejoin("boot-n1", "1", highest)).Refusal.GetReason(); got != "JOB_IDS_JUMP" {
 			t.Errorf("work of job %d was answered with %q", highest, got)
 		}

@@ -227,7 +227,7 @@ func (w *twin) createStep(c *logv1.CreateStep, p *apiv1.Principal) (reason, answ
 	if uint64(r.Ntasks) > count(s.cpus) || x.gpus > count(s.gpus) {
 		return "STEP_IMPOSSIBLE", ""
 	}
-	first, _ := firstStepID(j.spec.Kind)
+	first, _ := records.FirstStepID(j.spec.Kind)
 	cpus, gpus, ib := a.held(node.number, first)
 	if !x.overlap && (x.cpus+cpus > count(s.cpus) || x.gpus+gpus > count(s.gpus) || x.ib+ib > count(s.ib)) {
 		return "STEP_BUSY", ""
@@ -297,7 +297,7 @@ func (w *walk) stepping() *logv1.Command {
 		return nil
 	}
 	job := w.m.s.Job(a.JobId)
-	first, _ := firstStepID(job.Spec.Kind)
+	first, _ := records.FirstStepID(job.Spec.Kind)
 	var steps []*apiv1.Step
 	for s := range w.m.s.LiveSteps(a.JobId, a.Number) {
 		if s.Id != first {
@@ -400,7 +400,7 @@ func (c launchCounts) note(w *walk, cmd *logv1.Command, r *logv1.Result) {
 			c["attempt goes on without a node"]++
 		}
 		for step := range w.m.s.LiveSteps(a.JobId, a.Number) {
-			if first, _ := firstStepID(w.m.s.Job(a.JobId).Spec.Kind); step.Id != first && step.State == apiv1.StepState_STEP_STATE_RUNNING {
+			if first, _ := records.FirstStepID(w.m.s.Job(a.JobId).Spec.Kind); step.Id != first && step.State == apiv1.StepState_STEP_STATE_RUNNING {
 				c["step runs beside the first"]++
 			}
 		}

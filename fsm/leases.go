@@ -51,7 +51,7 @@ func (m *Machine) keepFormerLease(deadline time.Duration) {
 	}
 	slowClockMargin := deadline / 4
 	former := &logv1.FormerLease{DeadlineMs: uint64(deadline.Milliseconds()), EndTime: timestamppb.New(m.s.StateTime().Add(deadline + slowClockMargin))}
-	if older := m.s.FormerLease(); older != nil && records.Later(older.EndTime, m.now()) {
+	if older := m.s.FormerLease(); older != nil && records.Later(older.EndTime, m.store.Now()) {
 		former.DeadlineMs = max(former.DeadlineMs, older.DeadlineMs)
 		if records.Later(older.EndTime, former.EndTime) {
 			former.EndTime = older.EndTime

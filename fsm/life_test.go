@@ -7,6 +7,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/parts/outcome"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -31,15 +33,15 @@ func TestExitsDecideHowAJobEnds(t *testing.T) {
 		event  *logv1.StepEnded
 		state  apiv1.JobState
 		reason apiv1.WaitReason
-		exit   exit
+		exit   outcome.Exit
 	}{
-		"0":        {&logv1.StepEnded{Exits: exits(0, 1, 0, 0)}, apiv1.JobState_JOB_STATE_COMPLETED, 0, exit{}},
-		"code":     {&logv1.StepEnded{Exits: exits(0, 1, 3, 0)}, apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_NON_ZERO_EXIT_CODE, exit{3, 0}},
-		"signal":   {&logv1.StepEnded{Exits: exits(0, 1, 0, 9)}, apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_RAISED_SIGNAL, exit{0, 9}},
-		"time":     {&logv1.StepEnded{Exits: exits(0, 1, 0, 15), TimeLimit: true}, apiv1.JobState_JOB_STATE_TIMEOUT, apiv1.WaitReason_WAIT_REASON_TIME_LIMIT, exit{0, 15}},
-		"memory":   {&logv1.StepEnded{Exits: memory}, apiv1.JobState_JOB_STATE_OUT_OF_MEMORY, apiv1.WaitReason_WAIT_REASON_OUT_OF_MEMORY, exit{0, 9}},
-		"launch":   {&logv1.StepEnded{Exits: launch}, apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_NON_ZERO_EXIT_CODE, exit{1, 0}},
-		"no lease": {&logv1.StepEnded{Exits: exits(0, 1, 0, 9), Deadline: true}, apiv1.JobState_JOB_STATE_NODE_FAIL, apiv1.WaitReason_WAIT_REASON_NODE_DOWN, exit{0, 9}},
+		"0":        {&logv1.StepEnded{Exits: exits(0, 1, 0, 0)}, apiv1.JobState_JOB_STATE_COMPLETED, 0, outcome.Exit{}},
+		"code":     {&logv1.StepEnded{Exits: exits(0, 1, 3, 0)}, apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_NON_ZERO_EXIT_CODE, outcome.Exit{3, 0}},
+		"signal":   {&logv1.StepEnded{Exits: exits(0, 1, 0, 9)}, apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_RAISED_SIGNAL, outcome.Exit{0, 9}},
+		"time":     {&logv1.StepEnded{Exits: exits(0, 1, 0, 15), TimeLimit: true}, apiv1.JobState_JOB_STATE_TIMEOUT, apiv1.WaitReason_WAIT_REASON_TIME_LIMIT, outcome.Exit{0, 15}},
+		"memory":   {&logv1.StepEnded{Exits: memory}, apiv1.JobState_JOB_STATE_OUT_OF_MEMORY, apiv1.WaitReason_WAIT_REASON_OUT_OF_MEMORY, outcome.Exit{0, 9}},
+		"launch":   {&logv1.StepEnded{Exits: launch}, apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_NON_ZERO_EXIT_CODE, outcome.Exit{1, 0}},
+		"no lease": {&logv1.StepEnded{Exits: exits(0, 1, 0, 9), Deadline: true}, apiv1.JobState_JOB_STATE_NODE_FAIL, apiv1.WaitReason_WAIT_REASON_NODE_DOWN, outcome.Exit{0, 9}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := twoNodes(t)
@@ -55,7 +57,7 @@ func TestExitsDecideHowAJobEnds(t *testing.T) {
 			r.report(1, job, fence, &logv1.AttemptReaped{})
 			r.report(2, job, fence, &logv1.AttemptReaped{})
 			s := r.status(job)
-			if s.State != c.state || s.Reason != c.reason || s.ExitCode != c.exit.code || s.ExitSignal != c.exit.signal || s.Completing {
+			if s.State != c.state || s.Reason != c.reason || s.ExitCode != c.exit.Code || s.ExitSignal != c.exit.Signal || s.Completing {
 				t.Errorf("status is %s", text(s))
 			}
 			if s.EndTime.AsTime().UnixMilli() != beginMs+1000 {
@@ -108,7 +110,7 @@ func TestLaunchFailuresBackOffThenHold(t *testing.T) {
 	r.must(member, &logv1.EndAttempt{JobId: job, Fence: r.m.s.Attempt(job, 3).Fence, Failure: classLaunch, Sentence: "node n1 did not prepare in time", FaultNode: 1})
 	r.report(1, job, r.m.s.Attempt(job, 3).Fence, &logv1.AttemptReaped{})
 	s := r.status(job)
-	if s.Held != heldByOperator || s.Reason != apiv1.WaitReason_WAIT_REASON_JOB_HELD_ADMIN || !strings.Contains(s.Sentence, "3 failed launches") {
+	if s.Held != records.HeldByOperator || s.Reason != apiv1.WaitReason_WAIT_REASON_JOB_HELD_ADMIN || !strings.Contains(s.Sentence, "3 failed launches") {
 		t.Fatalf("after the last try: %s", text(s))
 	}
 	if got := r.do(member, &logv1.Place{JobId: job, Attempt: 4, PlacementNumber: 1, Partition: "main", Placement: r.placement(1, 0, 1)}).Refusal.GetReason(); got != "JOB_HELD" {

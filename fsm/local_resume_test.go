@@ -3,6 +3,7 @@ package fsm
 import (
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/parts/progress"
 	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -116,7 +117,7 @@ func TestARunDoesNotStartOverBecauseItsLocalCheckpointWasNotFetched(t *testing.T
 				r.restartWithLocalSet(job, 1, 200, 1, 2)
 			}
 			r.restartWithLocalSet(job, 0, 0, c.nodes...)
-			held := r.m.lastAttempt(r.m.s.Job(job))
+			held := r.m.store.LastAttempt(r.m.s.Job(job))
 			if isHeld := r.status(job).Held != 0; isHeld != c.isHeld {
 				t.Fatalf("the job is %s", text(r.status(job)))
 			}
@@ -126,14 +127,14 @@ func TestARunDoesNotStartOverBecauseItsLocalCheckpointWasNotFetched(t *testing.T
 			for _, n := range c.nodes {
 				r.report(n, job, held.Fence, &logv1.AttemptReaped{})
 			}
-			if !MayNeedLocalDirs(r.check(), job) {
+			if !progress.MayNeedLocalDirs(r.check(), job) {
 				t.Error("the parts are deleted while the job is held")
 			}
 			r.must(alice, &logv1.UpdateJobs{Request: &apiv1.UpdateJobRequest{JobIds: []uint32{job}, Change: &apiv1.UpdateJobRequest_Hold{Hold: false}}})
 			p := r.placement(0xff, 0xf, c.nodes...)
 			r.placeOn(job, p)
-			r.must(member, &logv1.StartAttempt{JobId: job, Fence: r.m.lastAttempt(r.m.s.Job(job)).Fence, Prepared: prepared(p)})
-			if r.status(job).State != jobRunning || MayNeedLocalDirs(r.check(), job) {
+			r.must(member, &logv1.StartAttempt{JobId: job, Fence: r.m.store.LastAttempt(r.m.s.Job(job)).Fence, Prepared: prepared(p)})
+			if r.status(job).State != jobRunning || progress.MayNeedLocalDirs(r.check(), job) {
 				t.Errorf("after its release the job is %s", text(r.status(job)))
 			}
 		})

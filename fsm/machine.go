@@ -6,17 +6,14 @@ import (
 	"io"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
-	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/requests"
 	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 const (
@@ -33,8 +30,6 @@ type (
 	View = state.View
 	// Change says that a record changed, and when.
 	Change = state.Change
-	// ChangeKind is the kind of record that changed.
-	ChangeKind = state.ChangeKind
 	// NodeSet is an immutable set of node numbers.
 	NodeSet = state.NodeSet
 )
@@ -69,9 +64,6 @@ func Ended(s apiv1.JobState) bool { return state.Ended(s) }
 // StepEnded reports whether a step state is final.
 func StepEnded(s apiv1.StepState) bool { return state.StepEnded(s) }
 
-// DefaultSettings returns the settings with every 0 replaced by its default; nil means all defaults.
-func DefaultSettings(s *apiv1.Settings) *apiv1.Settings { return state.Defaults(s) }
-
 // ErrStopped is returned by Apply after it has failed once: the replica must not go on with this machine.
 var ErrStopped = errors.New("the state machine stopped at an entry it could not apply")
 
@@ -104,33 +96,12 @@ func (e *EntryError) Unwrap() error { return e.Err }
 
 // Machine is the state machine. It belongs to one goroutine.
 type Machine struct {
+	parts
 	s      *state.State
 	ladder *level.Ladder
-	// requests and reservations have only caches, which are no part of the state.
-	requests     requests.Memory
-	reservations reservations.Table
-	stopped      error
-
-	drafts drafts
-
-	// The command being applied.
-	cmd *logv1.Command
-	rev *apiv1.Revision
-	// keptToCheck has the nodes that it may have made unusable for the jobs that keep them.
-	keptToCheck []uint32
-	// dueForReview has the attempts whose evidence it may have completed, and endedGroups the steps of replica groups that it has ended.
-	dueForReview []uint64
-	endedGroups  []*apiv1.Step
-	// dueForReboot has the nodes that it may have left idle while they wait for a reboot.
-	dueForReboot []uint32
-	// dueForRepair has the nodes whose repair it may have let begin or go on.
-	dueForRepair []uint32
-	// dueForRelease has the nodes that it may have left idle while they wait for their release.
-	dueForRelease []uint32
-	// lenders are attempts that may have all their CPUs back when the command is applied.
-	lenders []uint64
-	// moved has the jobs that started, ended or got another name: others may wait for that.
-	moved []move
+	// requests has only caches, which are no part of the state.
+	requests requests.Memory
+	stopped  error
 }
 
 // An Option changes a new Machine.
@@ -138,7 +109,8 @@ type Option func(*Machine)
 
 // New returns a machine with the empty state before Bootstrap.
 func New(options ...Option) *Machine {
-	m := &Machine{s: state.New(), ladder: level.Current()}
+	s := state.New()
+	m := &Machine{parts: newParts(s), s: s, ladder: level.Current()}
 	for _, option := range options {
 		option(m)
 	}
@@ -160,7 +132,7 @@ func (m *Machine) Apply(index, term uint64, entry []byte) ([]*logv1.Result, erro
 	}
 	results := make([]*logv1.Result, len(commands))
 	for i, cmd := range commands {
-		m.drafts.keepOnlyIf(i > 0 && commands[i-1].GetReportTasks() != nil, cmd.GetReportTasks() != nil)
+		m.attempts.BeginDrafts(i > 0 && commands[i-1].GetReportTasks() != nil, cmd.GetReportTasks() != nil)
 		if results[i], err = m.command(index, term, uint32(i), cmd, needs[i]); err != nil {
 			m.stopped = &EntryError{index, i, callOf(cmd).name, err}
 			return nil, m.stopped
@@ -224,15 +196,7 @@ func (m *Machine) Restore(r io.Reader) error {
 		return fmt.Errorf("restore: the snapshot's state has feature level %d; this program knows levels up to %d",
 			restored.Level(), m.ladder.Max())
 	}
-	m.s, m.stopped, m.reservations = restored, nil, reservations.Table{}
+	m.s, m.stopped = restored, nil
+	m.store.Tx, m.store.Reservations = txn.Tx{State: restored}, reservations.Table{}
 	return nil
 }
-
-// tx returns the command being applied, for the packages below internal/.
-func (m *Machine) tx() txn.Tx { return txn.Tx{State: m.s, Command: m.cmd, Revision: m.rev} }
-
-// now returns the state's time.
-func (m *Machine) now() *timestamppb.Timestamp { return m.s.Now() }
-
-// nowNs returns the state's time in nanoseconds since 1970.
-func (m *Machine) nowNs() int64 { return records.Nanos(m.now()) }

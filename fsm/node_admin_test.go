@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/parts/nodes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -356,7 +357,7 @@ func TestARebootThatGoesWrongIsReported(t *testing.T) {
 		return r
 	}
 	timeOut := func(r nodeRig) {
-		r.ms += DefaultRebootTimeoutS*1000 - 1
+		r.ms += nodes.DefaultRebootTimeoutS*1000 - 1
 		r.must(member, &logv1.Tick{})
 		r.wantReboot(rebootIssued)
 		r.ms++

@@ -6,6 +6,11 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/muster-hpc/muster/fsm/parts/updates"
+	"github.com/muster-hpc/muster/fsm/records"
+	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
@@ -35,8 +40,8 @@ func (m *Machine) upgradeOlderJobs() {
 		ConfirmedStandstillS: cmp.Or(siteS, upgradedConfirmedStandstillS),
 	}}
 	for _, id := range ids {
-		m.changeSpec(m.s.Job(id), func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) {
-			spec.Recovery = withPolicyChange(spec.Recovery, change)
+		m.store.ChangeSpec(m.s.Job(id), func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) {
+			spec.Recovery = updates.WithPolicyChange(spec.Recovery, change)
 		})
 		m.warnOfOlderSupervisor(m.s.Job(id))
 	}
@@ -45,11 +50,11 @@ func (m *Machine) upgradeOlderJobs() {
 // warnOfOlderSupervisor is needed because running steps keep their supervisors. Those of release 0.11 pass the SIGTERM of
 // a grace period to DeepSpeed's launcher, which kills the ranks 30 s later.
 func (m *Machine) warnOfOlderSupervisor(job *apiv1.Job) {
-	a := m.lastAttempt(job)
-	if a.GetState() != attemptRunning || !mayUseDeepSpeed(&m.s.View, job) {
+	a := m.store.LastAttempt(job)
+	if a.GetState() != records.AttemptRunning || !mayUseDeepSpeed(&m.s.View, job) {
 		return
 	}
-	m.warn(a, apiv1.AttemptWarning_KIND_OLDER_SUPERVISOR, fmt.Sprintf("if the job uses DeepSpeed's launcher and started "+
+	m.notices.Warn(a, apiv1.AttemptWarning_KIND_OLDER_SUPERVISOR, fmt.Sprintf("if the job uses DeepSpeed's launcher and started "+
 		"under Muster 0.11, it has only 30 s to save after a notice; if it needs more, wait for its next save and run: "+
 		"muster restart %d", job.Id))
 }
@@ -59,4 +64,20 @@ func mayUseDeepSpeed(v *View, job *apiv1.Job) bool {
 	isOfDeepSpeed := func(c *apiv1.Checkpoint) bool { return c.Format == apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DEEPSPEED }
 	return bytes.Contains(v.Blob(job.Spec.ScriptBlob).GetData(), []byte("deepspeed")) ||
 		slices.ContainsFunc(v.Ledger(job.Id), isOfDeepSpeed)
+}
+
+// shareSteps makes steps that began at feature level 1 share their devices to their end, as they did so far.
+func (m *Machine) shareSteps() {
+	for a := range m.s.LiveAttempts() {
+		for _, step := range slices.Collect(m.s.LiveSteps(a.JobId, a.Number)) {
+			next := state.CopyStep(step)
+			next.Revision = m.store.Revision
+			next.Spec = proto.Clone(step.Spec).(*apiv1.StepSpec)
+			if next.Spec.Resources == nil {
+				next.Spec.Resources = &apiv1.ResourceRequest{}
+			}
+			next.Spec.Resources.Overlap = true
+			m.s.PutStep(next)
+		}
+	}
 }

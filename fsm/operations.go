@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"fmt"
+
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -15,6 +17,16 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/usergroups"
 	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/notify"
+	"github.com/muster-hpc/muster/fsm/parts/devices"
+	"github.com/muster-hpc/muster/fsm/parts/launch"
+	"github.com/muster-hpc/muster/fsm/parts/nodes"
+	"github.com/muster-hpc/muster/fsm/parts/power"
+	"github.com/muster-hpc/muster/fsm/parts/progress"
+	"github.com/muster-hpc/muster/fsm/parts/reports"
+	"github.com/muster-hpc/muster/fsm/parts/restore"
+	"github.com/muster-hpc/muster/fsm/parts/submit"
+	"github.com/muster-hpc/muster/fsm/parts/updates"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -38,42 +50,42 @@ type operation struct {
 // operations has a row for each field of the oneof Command.op.
 var operations = map[protoreflect.Name]operation{
 	// Users' commands on jobs. A job's own record shows those that are never audited.
-	"submit_jobs":       {apply: method((*Machine).submitJobs), callers: users, audited: never, forward: forUsers},
-	"cancel_jobs":       {apply: method((*Machine).cancelJobs), callers: allButNodes, host: checkedPerJob, audited: ifUserCancels, forward: forUsers},
-	"update_jobs":       {apply: method((*Machine).updateJobs), callers: allButNodes, host: checkedPerJob, audited: ifUserUpdates, forward: forUsers},
+	"submit_jobs":       {apply: method((*submit.Manager).SubmitJobs), callers: users, audited: never, forward: forUsers},
+	"cancel_jobs":       {apply: method((*updates.Manager).CancelJobs), callers: allButNodes, host: checkedPerJob, audited: ifUserCancels, forward: forUsers},
+	"update_jobs":       {apply: method((*updates.Manager).UpdateJobs), callers: allButNodes, host: checkedPerJob, audited: ifUserUpdates, forward: forUsers},
 	"put_blob":          {apply: function(blobs.PutPiece), callers: allButNodes, host: checkedPerJob, audited: never, forward: forUsers},
-	"create_step":       {apply: method((*Machine).createStep), callers: allButNodes, host: checkedPerJob, role: ownerOfStep, audited: never, forward: forUsers},
-	"publish_outputs":   {apply: method((*Machine).publishOutputs), callers: allButNodes, host: checkedPerJob, role: ownerOfOutputs, audited: never, forward: forUsers},
-	"commit_checkpoint": {apply: method((*Machine).commitCheckpoint), callers: allButNodes, host: checkedPerJob, role: ownerOfCheckpoint, audited: never, forward: forUsers},
+	"create_step":       {apply: method((*launch.Manager).CreateStep), callers: allButNodes, host: checkedPerJob, role: ownerOfStep, audited: never, forward: forUsers},
+	"publish_outputs":   {apply: method((*updates.Manager).PublishOutputs), callers: allButNodes, host: checkedPerJob, role: ownerOfOutputs, audited: never, forward: forUsers},
+	"commit_checkpoint": {apply: method((*progress.Manager).CommitCheckpoint), callers: allButNodes, host: checkedPerJob, role: ownerOfCheckpoint, audited: never, forward: forUsers},
 	"update_checkpoint": {apply: function(ledger.Update), callers: allButNodes, host: checkedPerJob, forward: forUsers},
 
 	// The leader's decisions about jobs.
-	"place":           {apply: method((*Machine).place), callers: controllers},
-	"start_attempt":   {apply: method((*Machine).startAttempt), callers: controllers},
-	"notice_attempt":  {apply: method((*Machine).noticeAttempt), callers: controllers},
-	"end_attempt":     {apply: method((*Machine).endAttempt), callers: controllers},
-	"release_nodes":   {apply: method((*Machine).releaseNodes), callers: controllers},
-	"change_spares":   {apply: method((*Machine).changeSpares), callers: controllers},
-	"replace_nodes":   {apply: method((*Machine).replaceNodes), callers: controllers},
-	"observe_attempt": {apply: method((*Machine).observeAttempt), callers: controllers},
-	"review_attempt":  {apply: method((*Machine).reviewAttempt), callers: controllers},
-	"review_run":      {apply: method((*Machine).reviewRun), callers: controllers},
-	"start_step":      {apply: method((*Machine).startStep), callers: controllers},
-	"end_step":        {apply: method((*Machine).endStep), callers: controllers},
+	"place":           {apply: method((*launch.Manager).Place), callers: controllers},
+	"start_attempt":   {apply: method((*launch.Manager).StartAttempt), callers: controllers},
+	"notice_attempt":  {apply: method((*launch.Manager).NoticeAttempt), callers: controllers},
+	"end_attempt":     {apply: method((*launch.Manager).EndAttempt), callers: controllers},
+	"release_nodes":   {apply: method((*devices.Manager).ReleaseNodes), callers: controllers},
+	"change_spares":   {apply: method((*launch.Manager).ChangeSpares), callers: controllers},
+	"replace_nodes":   {apply: method((*launch.Manager).ReplaceNodes), callers: controllers},
+	"observe_attempt": {apply: method((*launch.Manager).ObserveAttempt), callers: controllers},
+	"review_attempt":  {apply: method((*progress.Manager).ReviewAttempt), callers: controllers},
+	"review_run":      {apply: method((*launch.Manager).ReviewRun), callers: controllers},
+	"start_step":      {apply: method((*launch.Manager).StartStep), callers: controllers},
+	"end_step":        {apply: method((*launch.Manager).EndStep), callers: controllers},
 	"explain_jobs":    {apply: method((*Machine).explainJobs), callers: controllers},
 
 	// Nodes.
-	"join_node":        {apply: method((*Machine).joinNode), callers: controllersAndJoiningNode, host: checkJoiningHost},
-	"report_tasks":     {apply: method((*Machine).reportTasks), callers: controllersAndReportingNode, forward: forNodes},
-	"report_health":    {apply: method((*Machine).reportHealth), callers: controllersAndReportingNode, forward: forNodes},
-	"assign_witnesses": {apply: method((*Machine).assignWitnesses), callers: controllers},
-	"suspect_node":     {apply: method((*Machine).suspectNode), callers: controllers},
-	"lose_node":        {apply: method((*Machine).loseNode), callers: controllers},
-	"fence_node":       {apply: method((*Machine).fenceNode), callers: operators},
-	"update_nodes":     {apply: method((*Machine).updateNodes), callers: operatorsAndOwnNode, host: checkNodeUpdateHost, forward: forUsersAndNodes},
-	"review_repair":    {apply: method((*Machine).reviewRepair), callers: controllers},
-	"administer_nodes": {apply: method((*Machine).administerNodes), callers: operatorsAndOwnNode, host: checkNodeUpdateHost, forward: forUsers},
-	"change_power":     {apply: method((*Machine).changePower), callers: powerChangers, forward: forUsers},
+	"join_node":        {apply: method((*nodes.Manager).Join), callers: controllersAndJoiningNode, host: checkJoiningHost},
+	"report_tasks":     {apply: method((*reports.Manager).ReportTasks), callers: controllersAndReportingNode, forward: forNodes},
+	"report_health":    {apply: method((*nodes.Manager).ReportHealth), callers: controllersAndReportingNode, forward: forNodes},
+	"assign_witnesses": {apply: method((*nodes.Manager).AssignWitnesses), callers: controllers},
+	"suspect_node":     {apply: method((*nodes.Manager).SuspectNode), callers: controllers},
+	"lose_node":        {apply: method((*nodes.Manager).LoseNode), callers: controllers},
+	"fence_node":       {apply: method((*nodes.Manager).FenceNode), callers: operators},
+	"update_nodes":     {apply: method((*nodes.Manager).UpdateNodes), callers: operatorsAndOwnNode, host: checkNodeUpdateHost, forward: forUsersAndNodes},
+	"review_repair":    {apply: method((*nodes.Manager).ReviewRepair), callers: controllers},
+	"administer_nodes": {apply: method((*nodes.Manager).AdministerNodes), callers: operatorsAndOwnNode, host: checkNodeUpdateHost, forward: forUsers},
+	"change_power":     {apply: method((*power.Manager).Change), callers: powerChangers, forward: forUsers},
 
 	// Configuration.
 	"configure":          {apply: method((*Machine).configure), callers: operators, role: adminTo("change the configuration"), forward: forUsers},
@@ -104,7 +116,7 @@ var operations = map[protoreflect.Name]operation{
 
 	// The cluster.
 	"bootstrap":       {apply: method((*Machine).bootstrap), callers: controllers, audited: ifNewIncarnation},
-	"settle_restore":  {apply: method((*Machine).settleRestore), callers: controllers},
+	"settle_restore":  {apply: method((*restore.Manager).Settle), callers: controllers},
 	"announce_member": {apply: method((*Machine).announceMember), callers: controllers, forward: forOwnAnnouncement},
 	"raise_level":     {apply: mayStop((*Machine).raiseLevel), callers: operators, role: adminTo("raise the feature level"), audited: always, forward: forUsersAndControllers},
 	"tick":            {apply: method((*Machine).tick), callers: controllers},
@@ -113,14 +125,27 @@ var operations = map[protoreflect.Name]operation{
 // A handler applies the message in Command.op. An error stops the replica.
 type handler func(*Machine, proto.Message) (*logv1.Result, error)
 
-// method makes a handler of a method that cannot stop the replica.
-func method[M proto.Message](apply func(*Machine, M) *logv1.Result) handler {
-	return func(m *Machine, message proto.Message) (*logv1.Result, error) { return apply(m, message.(M)), nil }
+// method makes a handler of a method that cannot stop the replica. Its receiver is the Machine or one of its parts.
+func method[R any, M proto.Message](apply func(R, M) *logv1.Result) handler {
+	return func(m *Machine, message proto.Message) (*logv1.Result, error) {
+		return apply(receiverIn[R](m), message.(M)), nil
+	}
+}
+
+func receiverIn[R any](m *Machine) R {
+	for _, candidate := range [...]any{m.submit, m.reports, m.launch, m.updates, m.nodes, m.progress, m.devices, m.power, m.restore, m} {
+		if receiver, ok := candidate.(R); ok {
+			return receiver
+		}
+	}
+	panic(fmt.Sprintf("fsm: no part of the type %T applies operations", *new(R)))
 }
 
 // function makes a handler of a function that needs nothing of the Machine but the transaction.
 func function[M proto.Message](apply func(txn.Tx, M) *logv1.Result) handler {
-	return func(m *Machine, message proto.Message) (*logv1.Result, error) { return apply(m.tx(), message.(M)), nil }
+	return func(m *Machine, message proto.Message) (*logv1.Result, error) {
+		return apply(m.store.Tx, message.(M)), nil
+	}
 }
 
 // mayStop makes a handler of a method that can stop the replica.
@@ -156,7 +181,7 @@ func IsForwardable(sender *apiv1.Principal, cmd *logv1.Command) bool {
 func CheckRole(v *View, cmd *logv1.Command) *apiv1.ErrorDetail { return callOf(cmd).checkRole(v, cmd) }
 
 func (o operation) checkRole(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
-	if o.role == nil || !isByUser(cmd) {
+	if o.role == nil || !records.IsByUser(cmd) {
 		return nil
 	}
 	return o.role(v, cmd)
@@ -171,7 +196,7 @@ func (o operation) checkHost(v *View, cmd *logv1.Command) *apiv1.ErrorDetail {
 
 func (o operation) isAudited(cmd *logv1.Command) bool {
 	if o.audited == nil {
-		return isByUser(cmd)
+		return records.IsByUser(cmd)
 	}
 	return o.audited(cmd)
 }

@@ -3,6 +3,7 @@ package fsm
 import (
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/internal/txn"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
@@ -24,7 +25,7 @@ func TestEveryOperationHasARow(t *testing.T) {
 		r.boot()
 		r.complete(cmd)
 		m := r.m
-		m.cmd, m.rev = cmd, m.s.Revision()
+		m.store.Tx = txn.Tx{State: m.s, Command: cmd, Revision: m.s.Revision()}
 		if _, err := c.apply(m, c.message); err != nil {
 			t.Errorf("%s: %v", c.name, err)
 		}

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/shape"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // picture writes everything the twin knows, to be compared with pictureOf.
@@ -58,7 +58,7 @@ func pictureOf(v *View) string {
 			if a.State == attemptRunning {
 				fmt.Fprintf(&b, " published %v\n", publishedPicture(v, a.OutputsBlob))
 			}
-			id, _ := firstStepID(j.Spec.Kind)
+			id, _ := records.FirstStepID(j.Spec.Kind)
 			step := v.Step(j.Id, a.Number, id)
 			fmt.Fprintf(&b, " attempt %d.%d %s %s final=%s on %v step ended=%t ending=%t\n", a.Number, a.Fence.Placement, a.State, a.Failure,
 				a.FinalState, slices.Sorted(slices.Values(a.Unaccounted)), StepEnded(step.State), step.Ending)

@@ -220,7 +220,7 @@ func TestMachineRecordsAreBoundedAndKeepDrainsLongest(t *testing.T) {
 	r.must(root, r.drainOf("p1"))
 	r.takeDown(causeIdle, 1)
 	for i := range maxMachineRecords + 5 {
-		r.m.changeMachine(fmt.Sprint("m", i), func(record *logv1.MachineRecord) { record.LaunchFailures = 1 })
+		r.m.blame.ChangeMachine(fmt.Sprint("m", i), func(record *logv1.MachineRecord) { record.LaunchFailures = 1 })
 	}
 	r.wantMachines("drained", "")
 	if count := len(slices.Collect(r.m.s.Entries(state.EntryMachine))); count != maxMachineRecords {

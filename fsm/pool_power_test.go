@@ -239,7 +239,7 @@ func TestAnEvictedNodeGivesNoticeAndIsReleased(t *testing.T) {
 	r.must(agentOf("p1"), evictionOf("p1"))
 	r.must(agentOf("p2"), evictionOf("p2"))
 	r.wantPower("US")
-	if notice := NoticeOf(r.m.s.Attempt(1, 1)); notice.GetLeadS() != 20 {
+	if notice := records.NoticeOf(r.m.s.Attempt(1, 1)); notice.GetLeadS() != 20 {
 		t.Errorf("the job's notice is %v", notice)
 	}
 	end()

@@ -108,7 +108,7 @@ func TestNobodyMakesWayInVain(t *testing.T) {
 	withdraw := preempting(job, fence, by, 0)
 	withdraw.Withdraw = true
 	r.must(member, withdraw)
-	if NoticeOf(r.m.s.Attempt(job, 1)) != nil {
+	if records.NoticeOf(r.m.s.Attempt(job, 1)) != nil {
 		t.Error("the notice holds still")
 	}
 	// Its program was leaving already.
@@ -221,7 +221,7 @@ func walkPreemption(t *testing.T, seed int64, faults Faults) string {
 					r.do(bob, &logv1.CancelJobs{JobIds: []uint32{by}})
 				}
 			default:
-				n := NoticeOf(a)
+				n := records.NoticeOf(a)
 				if n != nil && rng.Intn(4) > 0 {
 					by = n.ForJob
 				}

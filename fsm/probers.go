@@ -20,7 +20,7 @@ func Probers(v *View, a *apiv1.Attempt) []uint32 {
 	}
 	isInContact := func(number uint32) bool {
 		n := v.Node(number)
-		return n.GetState() == nodeUp && !n.Suspect && !isVacant(a, number)
+		return n.GetState() == records.NodeUp && !n.Suspect && !records.IsVacant(a, number)
 	}
 	sample := make([]uint32, 0, proberSample)
 	for i := range proberSample {

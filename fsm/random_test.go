@@ -10,12 +10,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
-
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 // walk drives a machine with random commands: sensible ones most of the time, and stale, repeated and senseless ones. The same seed
@@ -270,7 +269,7 @@ func (w *walk) reporting() *logv1.ReportTasks {
 			line.Fence.Placement = l.Placement
 		}
 	}
-	first, _ := firstStepID(w.m.s.Job(a.JobId).Spec.Kind)
+	first, _ := records.FirstStepID(w.m.s.Job(a.JobId).Spec.Kind)
 	switch x := w.rng.Intn(10); {
 	case x < 5:
 		line.Event = &logv1.TaskReport_AttemptReaped{AttemptReaped: &logv1.AttemptReaped{}}
@@ -280,7 +279,7 @@ func (w *walk) reporting() *logv1.ReportTasks {
 	case x < 6:
 		line.Event = &logv1.TaskReport_PrepareFailed{PrepareFailed: &logv1.PrepareFailed{Sentence: "no disk", UsersFault: w.chance(30)}}
 	default:
-		_, index := holding(a, n.Number)
+		_, index := records.HeldOn(a, n.Number)
 		exit := exits(uint32(max(0, index)), 1, uint32(w.rng.Intn(2)*w.rng.Intn(3)), 0)
 		exit[0].OutOfMemory = w.chance(5)
 		if w.chance(5) {
@@ -596,8 +595,8 @@ func desired(v *View, node uint32) string {
 	n := v.Node(node)
 	fmt.Fprint(&b, n.GetEpoch(), text(n.GetInstance()))
 	for a := range v.NodeAttempts(node) {
-		h, index := holding(a, node)
-		fmt.Fprint(&b, a.JobId, a.Fence, a.State, index, h.cpus, h.gpus, len(a.Signals), a.TimeLimitS)
+		h, index := records.HeldOn(a, node)
+		fmt.Fprint(&b, a.JobId, a.Fence, a.State, index, h.CPUs, h.GPUs, len(a.Signals), a.TimeLimitS)
 		for before := range v.Unconcluded(a.JobId) {
 			if before.Number < a.Number && a.State == attemptPreparing && index == 0 {
 				fmt.Fprint(&b, "not alone")

@@ -277,7 +277,7 @@ func TestAJobThatMakesNoProgressIsHeld(t *testing.T) {
 		t.Fatal("a fourth restart without progress")
 	}
 	s := r.status(job)
-	if s.Held != heldByUser || s.Reason != apiv1.WaitReason_WAIT_REASON_JOB_HELD_RECOVERY || !strings.Contains(s.Sentence, "without progress") ||
+	if s.Held != records.HeldByUser || s.Reason != apiv1.WaitReason_WAIT_REASON_JOB_HELD_RECOVERY || !strings.Contains(s.Sentence, "without progress") ||
 		r.m.s.Node(1).CpusAllocated != 0 {
 		t.Fatalf("held: %s", text(s))
 	}
@@ -451,7 +451,7 @@ func TestADrainGivesNoticeAndTheJobsAnswerIsKept(t *testing.T) {
 		r.must(root, &logv1.UpdateNodes{Request: &apiv1.UpdateNodesRequest{Names: []string{"n2"}, Reason: "a fan",
 			Change: &apiv1.UpdateNodesRequest_Drain{Drain: true}, EndWorkAfterS: after}})
 	}
-	notice := func() *apiv1.Notice { return NoticeOf(r.m.s.Attempt(job, 1)) }
+	notice := func() *apiv1.Notice { return records.NoticeOf(r.m.s.Attempt(job, 1)) }
 	drain(900)
 	drain(600)
 	if n := notice(); n == nil || n.LeadS != 600 || n.Cause != apiv1.NoticeCause_NOTICE_CAUSE_DRAIN || !strings.Contains(n.Sentence, "a fan") {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/parts/attempts"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -47,7 +48,7 @@ func newTrainedRig(t *testing.T, clusterLevel uint32, policy *apiv1.RecoveryPoli
 	return r
 }
 
-func (r *remedyRig) attempt() *apiv1.Attempt { return r.m.lastAttempt(r.m.s.Job(r.job)) }
+func (r *remedyRig) attempt() *apiv1.Attempt { return r.m.store.LastAttempt(r.m.s.Job(r.job)) }
 
 func (r *remedyRig) nodes() []uint32 { return records.NodesOf(r.attempt().Placement) }
 
@@ -236,7 +237,7 @@ func TestAGroupsSuspectIsConfirmedOnlyByThatGroupsRun(t *testing.T) {
 		crashGroup := func() {
 			node := r.nodes()[1]
 			ended := &logv1.StepEnded{StepId: startGroup(1), Exits: exits(0, 1, 1, 0), FirstFailure: &apiv1.FailedTask{Code: 1}}
-			r.report(node, r.job, FenceOn(r.attempt(), node), ended)
+			r.report(node, r.job, attempts.FenceOn(r.attempt(), node), ended)
 			r.reportChecks(node)
 		}
 		startGroup(0)

@@ -58,10 +58,10 @@ func TestALaterRepairNeitherForgetsASuspectNorEscalatesForIt(t *testing.T) {
 	r.configureSettings(&apiv1.Settings{Repairs: []*apiv1.RepairRule{{
 		Faults: []string{"gpu", repair.FaultSuspect}, Actions: []*apiv1.RepairAction{{Kind: apiv1.RepairAction_KIND_TEST}},
 	}}})
-	asSuspect := &apiv1.RepairRecord{Time: r.m.now(), Fault: repair.FaultSuspect}
+	asSuspect := &apiv1.RepairRecord{Time: r.m.store.Now(), Fault: repair.FaultSuspect}
 	for _, wantRecords := range []int{2, 1} { // after 20 and after 40 days
 		r.wait(20 * day)
-		step := r.m.repairStep(r.m.s.Node(1), nil)
+		step := r.m.nodes.RepairStep(r.m.s.Node(1), nil)
 		n := step.Node
 		n.Repairs = []*apiv1.RepairRecord{asSuspect, {Time: asSuspect.Time, Fault: "gpu/XID"}}
 		n.Conditions = []*apiv1.Condition{{Owner: "gpu", Code: "XID", Severity: conditionFailed}}

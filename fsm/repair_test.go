@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/parts/nodes"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -131,7 +132,7 @@ func TestARepairWithoutAnAnswerGoesOnToTheNextAction(t *testing.T) {
 	r.wait(60)
 	r.wait(900)
 	r.wantReason(1, "in repair (reboot)")
-	r.wait(DefaultRebootTimeoutS)
+	r.wait(nodes.DefaultRebootTimeoutS)
 	r.wantReason(1, "needs a person: fabric: port 1 is down; reboot failed (the node did not come back)")
 }
 

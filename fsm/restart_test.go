@@ -2,13 +2,13 @@ package fsm
 
 import (
 	"fmt"
-	"github.com/muster-hpc/muster/fsm/blobs"
-	"github.com/muster-hpc/muster/fsm/ledger"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/blobs"
+	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -63,7 +63,7 @@ func TestARestartKeepsTheNodesAndTheRemainingTimeAndRunsTheNewScript(t *testing.
 		other, old, changed := r.submit(bob, runSpec()), r.m.s.Job(job).Spec.ScriptBlob, r.uploadScript("#!/bin/sh\nnew\n")
 		r.ms += 600_000
 		r.mustRestart(job, &apiv1.RestartRequest{ScriptBlob: changed, Arguments: &apiv1.ScriptArguments{Args: []string{"--lr"}}, GraceS: new(uint32(30))})
-		if n := NoticeOf(r.m.s.Attempt(job, 1)); n.GetCause() != causeRestart || n.LeadS != 30 || r.m.s.Job(job).Spec.ScriptBlob != old {
+		if n := records.NoticeOf(r.m.s.Attempt(job, 1)); n.GetCause() != causeRestart || n.LeadS != 30 || r.m.s.Job(job).Spec.ScriptBlob != old {
 			t.Fatalf("the running attempt has the notice %s and the specification %s", text(n), text(r.m.s.Job(job).Spec))
 		}
 		r.commitStep(job, 100)
@@ -85,7 +85,7 @@ func TestARestartEndsAJobThatIgnoresItsNoticeAndIsNeverHeldForStalling(t *testin
 	r, job, _ := startRestartable(t)
 	for range 8 {
 		r.mustRestart(job, &apiv1.RestartRequest{})
-		a := r.m.lastAttempt(r.m.s.Job(job))
+		a := r.m.store.LastAttempt(r.m.s.Job(job))
 		r.ms += int64(a.Notice.LeadS) * 1000
 		r.must(member, makingWay(job, a.Fence, 0))
 		r.reapEverywhere(job)
@@ -216,7 +216,7 @@ func TestNoRestartReturnsToAnAbandonedBranchAndRetentionKeepsBoth(t *testing.T) 
 	r.endScript(job, 143)
 	wantResume := func(step uint64, ledger string) {
 		t.Helper()
-		if got := r.m.lastAttempt(r.m.s.Job(job)).Resume.GetStep(); got != step || r.branches(job) != ledger {
+		if got := r.m.store.LastAttempt(r.m.s.Job(job)).Resume.GetStep(); got != step || r.branches(job) != ledger {
 			t.Fatalf("it resumes from step %d of %s, want %d of %s", got, r.branches(job), step, ledger)
 		}
 	}

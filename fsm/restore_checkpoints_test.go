@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/muster-hpc/muster/fsm/parts/restore"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -15,7 +16,7 @@ func (r *rig) commitStep(job uint32, step uint64) *apiv1.Checkpoint {
 	r.t.Helper()
 	path := fmt.Sprint("/ckpt/step-", step)
 	r.must(alice, &logv1.CommitCheckpoint{Checkpoint: &apiv1.Checkpoint{
-		JobId: job, Fence: r.m.lastAttempt(r.m.s.Job(job)).Fence, Step: step, Path: path, ManifestHash: hashOf([]byte(path)),
+		JobId: job, Fence: r.m.store.LastAttempt(r.m.s.Job(job)).Fence, Step: step, Path: path, ManifestHash: hashOf([]byte(path)),
 	}})
 	ledger := r.m.s.Ledger(job)
 	return ledger[recovery.Find(ledger, path)]
@@ -51,7 +52,7 @@ func TestAJobResumesFromACommitThatARestoreHadLost(t *testing.T) {
 			if got := recovery.Newest(r.m.s.Ledger(job)).GetStep(); got != c.wantStep {
 				t.Errorf("the job would resume from step %d, want %d", got, c.wantStep)
 			}
-			if v := r.check(); IsLostCommit(v, records.LastRestore(v), past) {
+			if v := r.check(); restore.IsLostCommit(v, records.LastRestore(v), past) {
 				t.Error("the leader would propose the commit for ever")
 			}
 		})

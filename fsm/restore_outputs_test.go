@@ -16,7 +16,7 @@ func (r *rig) mustPublish(job uint32, json string) []*apiv1.Revision {
 	if reason := r.publish(job, 0, json); reason != "" {
 		r.t.Fatal(reason)
 	}
-	return r.m.lastAttempt(r.m.s.Job(job)).Publications
+	return r.m.store.LastAttempt(r.m.s.Job(job)).Publications
 }
 
 func TestAJobWhoseOutputsARestoreLostDoesNotReleaseItsDependents(t *testing.T) {
@@ -47,7 +47,7 @@ func TestAJobWhoseOutputsARestoreLostDoesNotReleaseItsDependents(t *testing.T) {
 			}
 
 			r := h.restore()
-			fence := r.m.lastAttempt(r.m.s.Job(job)).Fence
+			fence := r.m.store.LastAttempt(r.m.s.Job(job)).Fence
 			if c.vanishes {
 				end := &logv1.PastAttempt{JobId: job, Fence: fence, ExitCode: proto.Uint32(0), Publications: heard}
 				if refusal := r.settle(&logv1.SettleRestore{Step: &logv1.SettleRestore_End{End: end}}); refusal != nil {

@@ -55,7 +55,7 @@ func (h *twoHistories) restore() *rig {
 // adoption describes the running attempt of a job in the lost history, as the leader would from the nodes' reports.
 func (h *twoHistories) adoption(id uint32) *logv1.AdoptAttempt {
 	job := h.lost.m.s.Job(id)
-	a := h.lost.m.lastAttempt(job)
+	a := h.lost.m.store.LastAttempt(job)
 	adopt := &logv1.AdoptAttempt{
 		Job: job, Fence: a.Fence, Placement: a.Placement, Prepared: a.Prepared, StartTime: a.StartTime, TimeLimitS: a.TimeLimitS,
 	}
@@ -102,14 +102,14 @@ func (r *rig) finishRestore(complete bool, started ...*logv1.PastAttempt) {
 // endScript ends a batch job's attempt on its nodes with an exit code.
 func (r *rig) endScript(job, code uint32) {
 	r.t.Helper()
-	a := r.m.lastAttempt(r.m.s.Job(job))
+	a := r.m.store.LastAttempt(r.m.s.Job(job))
 	r.report(records.NodesOf(a.Placement)[0], job, a.Fence, &logv1.StepEnded{StepId: BatchStep, Exits: exits(0, 1, code, 0)})
 	r.reapEverywhere(job)
 }
 
 func (r *rig) reapEverywhere(job uint32) {
 	r.t.Helper()
-	a := r.m.lastAttempt(r.m.s.Job(job))
+	a := r.m.store.LastAttempt(r.m.s.Job(job))
 	for _, node := range a.Unaccounted {
 		r.report(node, job, a.Fence, &logv1.AttemptReaped{})
 	}
@@ -285,7 +285,7 @@ func TestAnAdoptedJobBorrowsCPUsOnlyFromAJobThatRuns(t *testing.T) {
 	adoption.Suspends = []uint32{lender}
 	r.mustAdopt(adoption)
 
-	if !lends(r.m.s.Attempt(lender, 1), borrower) {
+	if !records.IsSuspendedFor(r.m.s.Attempt(lender, 1), borrower) {
 		t.Errorf("the lender's suspension is %v", r.m.s.Attempt(lender, 1).Suspension)
 	}
 	r.endScript(borrower, 0)
@@ -349,7 +349,7 @@ func TestRunningWorkIsAdoptedWhateverTheBackupKnewOfIt(t *testing.T) {
 			adopt := h.adoption(job)
 			adopt.Blobs = [][]byte{[]byte(script)}
 			r := h.restore()
-			if stale := r.m.lastAttempt(&apiv1.Job{Id: job, Status: &apiv1.JobStatus{Attempt: 1}}); stale.GetState() == attemptRunning && adopt.Fence.Attempt > 1 {
+			if stale := r.m.store.LastAttempt(&apiv1.Job{Id: job, Status: &apiv1.JobStatus{Attempt: 1}}); stale.GetState() == attemptRunning && adopt.Fence.Attempt > 1 {
 				if r.adopt(adopt) == nil {
 					t.Fatal("an attempt was adopted before cleanup of the earlier one was confirmed")
 				}

@@ -54,7 +54,7 @@ func TestLostRevocationsSpareWhatWasGrantedAfterTheRestore(t *testing.T) {
 	if !access.HostRecord(v, "n2").Trusted || access.RoleOfUser(v, 701, "otto") != roleOperator || !slices.Contains(v.Settings().OperatorUids, 500) {
 		t.Error("access that was granted after the restore was revoked")
 	}
-	if left := StillGranted(v, lost); left.String() != "" {
+	if left := identity.StillGranted(v, lost); left.String() != "" {
 		t.Errorf("the leader would repeat %v for ever", left)
 	}
 }
@@ -73,8 +73,8 @@ func TestTrustIsRequiredAgainUnlessAnAdminHasDecidedSinceTheRestore(t *testing.T
 		if refusal := r.settle(&logv1.SettleRestore{Step: &logv1.SettleRestore_Revoke{Revoke: lost}}); refusal != nil {
 			t.Fatal(refusal)
 		}
-		if v := r.check(); access.RequiresTrust(v) == hasDecided || StillGranted(v, lost).RequireTrust {
-			t.Errorf("decided anew: %v; trust is required: %v; left to repeat: %v", hasDecided, access.RequiresTrust(v), StillGranted(v, lost))
+		if v := r.check(); access.RequiresTrust(v) == hasDecided || identity.StillGranted(v, lost).RequireTrust {
+			t.Errorf("decided anew: %v; trust is required: %v; left to repeat: %v", hasDecided, access.RequiresTrust(v), identity.StillGranted(v, lost))
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -214,7 +215,7 @@ func describe(v *View, c Change) string {
 	case ChangeStep:
 		s := proto.Clone(v.Step(c.Job, c.Attempt, c.Step)).(*apiv1.Step)
 		s.JobId, s.Id, s.Attempt, s.Revision, s.Spec = 0, 0, 0, nil, &apiv1.StepSpec{Name: s.Spec.Name}
-		return fmt.Sprintf("%s %s", stepSubject(c.Job, c.Step), text(s))
+		return fmt.Sprintf("%s %s", records.StepSubject(c.Job, c.Step), text(s))
 	case ChangeNode:
 		n := proto.Clone(v.Node(c.Node)).(*apiv1.Node)
 		n.Number, n.Revision, n.Spec, n.Instance = 0, nil, &apiv1.NodeSpec{Name: n.Spec.Name}, nil

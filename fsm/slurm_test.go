@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/clusterconfig"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -140,7 +141,7 @@ func TestWhatIsEndedAfterItsTimeLimitEndsByThat(t *testing.T) {
 	r.must(alice, &logv1.CreateStep{JobId: job, Spec: &apiv1.StepSpec{Name: "s", Args: []string{"s"}, WorkDir: "/"}})
 	r.ms += time.Minute.Milliseconds()
 	r.must(alice, &logv1.CancelJobs{JobIds: []uint32{job}, Step: new(uint32)})
-	r.must(alice, &logv1.CancelJobs{JobIds: []uint32{job}, Complete: true, ExitSignal: sigterm})
+	r.must(alice, &logv1.CancelJobs{JobIds: []uint32{job}, Complete: true, ExitSignal: records.SIGTERM})
 	if a, step := r.m.s.Attempt(job, 1), r.m.s.Step(job, 1, 0); a.FinalState != apiv1.JobState_JOB_STATE_TIMEOUT || step.EndSentence != "reached its time limit of 1m0s" {
 		t.Errorf("%s, %s", text(a), text(step))
 	}

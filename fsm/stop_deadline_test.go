@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -50,14 +51,14 @@ func TestAJobIsStoppedWhenTheLastDrainsOfItsNodesSay(t *testing.T) {
 				}
 				r.must(change.by, &logv1.UpdateNodes{Request: request})
 			}
-			notice := NoticeOf(r.m.s.Attempt(job, 1))
+			notice := records.NoticeOf(r.m.s.Attempt(job, 1))
 			if c.want == never || notice == nil {
 				if c.want != never || notice != nil {
 					t.Fatalf("the notice is %s, want an end after %d s", text(notice), c.want)
 				}
 				return
 			}
-			after := time.Unix(0, noticeEndNs(notice)).Sub(began) - time.Duration(c.want)*time.Second
+			after := time.Unix(0, records.NoticeEndNs(notice)).Sub(began) - time.Duration(c.want)*time.Second
 			if after < 0 || after > r.m.s.StateTime().Sub(began) {
 				t.Errorf("the notice is %s, want an end after %d s", text(notice), c.want)
 			}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
+	"github.com/muster-hpc/muster/fsm/parts/attempts"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -60,7 +61,7 @@ func TestRecordedMountsAreBounded(t *testing.T) {
 	for i := range bounds.MaxStoragePaths {
 		older = append(older, "/"+string(rune('A'+i)))
 	}
-	if got := mergePaths(older, []string{"/new"}); !slices.Equal(got, []string{"/new"}) {
+	if got := attempts.MergePaths(older, []string{"/new"}); !slices.Equal(got, []string{"/new"}) {
 		t.Errorf("merged: %v", got)
 	}
 }

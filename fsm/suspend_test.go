@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -143,7 +144,7 @@ func TestAJobThatAnOperatorHasSuspendedDoesNotRunAgainAfterAFailure(t *testing.T
 	job, _ := r.training(2)
 	r.must(root, byOperator(job, true))
 	r.must(member, &logv1.EndAttempt{JobId: job, Fence: r.m.s.Attempt(job, 1).Fence, Failure: classHardware, FaultNode: 2, Sentence: "node n2 is dead"})
-	if s := r.check().Job(job).Status; s.Held != heldByOperator || r.m.s.Attempt(job, 1).FinalState != jobPending {
+	if s := r.check().Job(job).Status; s.Held != records.HeldByOperator || r.m.s.Attempt(job, 1).FinalState != jobPending {
 		t.Errorf("it does not wait for the operator: %s", text(s))
 	}
 }

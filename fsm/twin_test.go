@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -743,7 +744,7 @@ func (w *twin) stepEnded(j *twinJob, a *twinAttempt, node uint32, e *logv1.StepE
 			x.ended = true
 		}
 	}
-	if first, _ := firstStepID(j.spec.Kind); first != e.StepId || s.ended || !s.unreported[node] || !s.running && !s.ending {
+	if first, _ := records.FirstStepID(j.spec.Kind); first != e.StepId || s.ended || !s.unreported[node] || !s.running && !s.ending {
 		return
 	}
 	for _, x := range e.Exits {

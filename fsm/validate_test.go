@@ -59,7 +59,7 @@ func TestImpossibleJobsAreRefusedWithTheSentence(t *testing.T) {
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.MemoryPerNodeMb, r.MemoryPerCpuMb = 1, 1 }, "exclude each other"},
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.MemoryPerCpuMb = 1 << 62; r.CpusPerTask = 60 }, "MiB of memory per node"},
 		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.NodesMin, r.NodesMax = 2, 1 }, "at least 2 and at most 1"},
-		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.Ntasks = ^uint32(0) }, "at most 1048576 tasks"},
+		{func(_ *apiv1.JobSpec, r *apiv1.ResourceRequest) { r.Ntasks = ^uint32(0) }, "tasks; the limit is 1048576"},
 		{func(s *apiv1.JobSpec, _ *apiv1.ResourceRequest) { s.TimeLimitS = 7201 }, "partition gpu allows 2 hours"},
 		{func(s *apiv1.JobSpec, _ *apiv1.ResourceRequest) { s.TimeLimitS = Unlimited }, "asks for no time limit"},
 		{func(s *apiv1.JobSpec, _ *apiv1.ResourceRequest) { s.Name = strings.Repeat("x", 1025) }, "the name has 1025 bytes"},

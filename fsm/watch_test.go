@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/repair"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/parts/progress"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -250,9 +251,9 @@ func TestAStartThatAFormerSuspectHasStalledEarnsNoLongerLimit(t *testing.T) {
 		w.train(100)
 		w.restart()
 		w.expectHang(idling, 2*minuteS, 9*minuteS)
-		w.m.s.NodeByName(formerSuspect).Repairs = []*apiv1.RepairRecord{{Time: w.m.now(), Fault: repair.FaultSuspect}}
+		w.m.s.NodeByName(formerSuspect).Repairs = []*apiv1.RepairRecord{{Time: w.m.store.Now(), Fault: repair.FaultSuspect}}
 		w.current().Diagnosis = &apiv1.Diagnosis{BlamedNodes: []string{"n2"}}
-		next := startWatch(&w.m.s.View, &apiv1.Attempt{JobId: w.job, Number: w.fence.Attempt + 1})
+		next := progress.StartWatch(&w.m.s.View, &apiv1.Attempt{JobId: w.job, Number: w.fence.Attempt + 1})
 		if isLonger := next.Memory.HungStart != nil; isLonger != (formerSuspect == "n1") {
 			t.Errorf("n2 is blamed, and %s was a suspect: the next start has %s", formerSuspect, text(next.Memory))
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/parts/submit"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/dropped"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -247,7 +248,7 @@ func TestAnEvaluationCompletesOnlyOnTheStepThatItWasTold(t *testing.T) {
 			path, toldStep := strings.TrimPrefix(variables[0], "MUSTER_EVALUATE_PATH="), strings.TrimPrefix(variables[1], "MUSTER_EVALUATE_STEP=")
 			fence := s.start(job.Id, s.placement(1, 0, 2))
 			train()
-			ordered := EvaluatedCheckpoint(s.check(), job)
+			ordered := submit.EvaluatedCheckpoint(s.check(), job)
 			train()
 			readStep := fmt.Sprint(files[path].Step)
 			s.publish(job.Id, 0, `{"read":`+readStep+`}`)

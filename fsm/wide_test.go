@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/parts/attempts"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -22,7 +23,7 @@ func TestMergingExitsEqualsFoldingAllOfThem(t *testing.T) {
 			for range random.IntN(4) {
 				more = append(more, exits(random.Uint32N(40), random.Uint32N(3), random.Uint32N(2), 0)...)
 			}
-			want, got := foldExits(slices.Concat(known, more)), mergeExits(known, more)
+			want, got := attempts.FoldExits(slices.Concat(known, more)), attempts.MergeExits(known, more)
 			if !proto.Equal(&apiv1.Step{Exits: got}, &apiv1.Step{Exits: want}) {
 				t.Fatalf("%v and %v are %v, not %v", known, more, got, want)
 			}
@@ -37,7 +38,7 @@ func TestMergingAnExitAllocatesAlikeHoweverManyGapsThereAre(t *testing.T) {
 		for i := range ranges {
 			known = append(known, exits(2*i, 1, 0, 0)...)
 		}
-		return testing.AllocsPerRun(10, func() { mergeExits(known, exits(3, 1, 0, 0)) })
+		return testing.AllocsPerRun(10, func() { attempts.MergeExits(known, exits(3, 1, 0, 0)) })
 	}
 	if few, many := allocations(8), allocations(2048); many > few {
 		t.Errorf("%v allocations with 8 ranges, %v with 2,048", few, many)

@@ -41,7 +41,7 @@ func TestTheClusterComesBackByTheCommandThatItsLogNames(t *testing.T) {
 	}
 	await(t, "the leader names the command", func() bool { return strings.Contains(s.log(leader), "muster-controller skip") })
 	remedy := regexp.MustCompile("`muster-controller skip --dir " + leader.dir + ` --index (\d+)`).FindStringSubmatch(s.log(leader))
-	if remedy == nil || !strings.Contains(s.log(leader), "fsm/submit.go") {
+	if remedy == nil || !strings.Contains(s.log(leader), "fsm/parts/submit/submit.go") {
 		t.Fatalf("the log lacks the remedy or the stack:\n%s", s.log(leader))
 	}
 	for _, p := range s.processes {

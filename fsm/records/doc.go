@@ -1,5 +1,5 @@
-// Package records answers small questions about stored records that several packages ask: revisions, times, placements, partitions,
-// controllers and the last restore.
+// Package records answers small questions about stored records that several packages ask: revisions, times, placements, notices,
+// partitions, controllers and the last restore. It also has the short names of common enum values.
 //
-// fsm and the packages below fsm/internal call it. It never changes the state, and has no rule of its own.
+// The state machine and the readers of its views call it. It never changes the state, and has no rule of its own.
 package records

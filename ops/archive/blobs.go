@@ -22,8 +22,8 @@ type blobKey struct {
 }
 
 func (s *blobSet) addJob(record *logv1.ArchivedJob) {
-	expiry, expires := fsm.EnvironmentExpiry(s.view, record.Job)
-	environments := slices.Sorted(slices.Values(fsm.EnvironmentsOf(record)))
+	expiry, expires := archive.EnvironmentExpiry(s.view, record.Job)
+	environments := slices.Sorted(slices.Values(archive.EnvironmentsOf(record)))
 	for _, sha := range archive.BlobsOf(record) {
 		_, isEnvironment := slices.BinarySearch(environments, sha)
 		switch {

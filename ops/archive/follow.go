@@ -92,9 +92,9 @@ func contentsOf(view *fsm.View, open *logv1.ArchiveBatch) store.Batch {
 		}
 		batch.Jobs = append(batch.Jobs, record)
 		blobs.addJob(record)
-		if _, expires := fsm.EnvironmentExpiry(view, record.Job); expires {
+		if _, expires := archive.EnvironmentExpiry(view, record.Job); expires {
 			for i, step := range record.Steps { // No requeue needs these variables, and the record outlasts the environments.
-				record.Steps[i] = fsm.WithoutVariables(step)
+				record.Steps[i] = archive.WithoutVariables(step)
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/archive"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
@@ -78,7 +79,7 @@ func checkBlobAccess(view *fsm.View, principal *apiv1.Principal, request *apiv1.
 	switch {
 	case isEnvironmentOf(view, job, request.Sha256):
 		if isJobsNode || fsm.MayReadEnvironment(view, principal, job) {
-			return rpc.FromDetail(fsm.CheckEnvironmentKept(view, job))
+			return rpc.FromDetail(archive.CheckEnvironmentKept(view, job))
 		}
 	case isScriptOrInputOf(view, job, request.Sha256):
 		if isJobsNode || access.MayReadJobData(view, principal, job) {

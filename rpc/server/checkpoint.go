@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/checkpoint"
-	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/ledger"
+	"github.com/muster-hpc/muster/fsm/parts/progress"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -60,7 +60,7 @@ func (s checkpointService) ListCheckpoints(ctx context.Context, request *apiv1.L
 	if best := checkpoint.Candidates(stored, job.Spec.GetCheckpoint()); len(best) > 0 {
 		response.Resume = ledger[slices.Index(stored, best[0])]
 	}
-	response.Local, response.LocalSkipMessage = fsm.LocalCheckpointOf(view, job)
+	response.Local, response.LocalSkipMessage = progress.LocalCheckpointOf(view, job)
 	return response, nil
 }
 

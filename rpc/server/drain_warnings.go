@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -28,7 +29,7 @@ func warnOfOtherDeadlines(before, after *fsm.View, request *apiv1.UpdateNodesReq
 		}
 		asked := node.ReasonTime.AsTime().Add(time.Duration(request.EndWorkAfterS) * time.Second)
 		for a := range after.NodeAttempts(node.Number) {
-			notice := fsm.NoticeOf(a)
+			notice := records.NoticeOf(a)
 			if notice == nil || a.EndTime != nil || isSeen[a.JobId] {
 				continue
 			}

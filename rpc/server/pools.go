@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/power"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -125,11 +126,11 @@ func selectPoolNodes(view *fsm.View, request *apiv1.PowerNodesRequest) ([]uint32
 				fmt.Sprintf("node %s belongs to no pool, so Muster cannot power it; add it to node_pools with `muster apply`", name))
 		}
 		isUp := node.Power.State == pools.Up || node.Power.State == pools.Starting
-		if !wantsUp && fsm.AwaitsMachineReport(view, node) {
+		if !wantsUp && power.AwaitsMachineReport(view, node) {
 			return nil, rpc.Refuse(connect.CodeFailedPrecondition, "RESTORE_OPEN", "node "+name,
 				fmt.Sprintf("node %s is not released before every node has reported after the restore or is fenced; see `muster cluster status`", name))
 		}
-		mayHaveMachine := isUp || fsm.MayHaveLostMachine(view, node)
+		mayHaveMachine := isUp || power.MayHaveLostMachine(view, node)
 		needsChange := (wantsUp && !isUp) || (!wantsUp && mayHaveMachine)
 		if needsChange && !seen[name] {
 			numbers = append(numbers, node.Number)

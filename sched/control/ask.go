@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/admission"
+	"github.com/muster-hpc/muster/fsm/parts/submit"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -381,7 +382,7 @@ func (a *around) elsewhere(job *apiv1.Job) []string {
 
 // try says when and where a job would begin that is submitted now. That it would be taken was looked at.
 func (a *around) try(q *apiv1.TryJobRequest, who *apiv1.Principal) *apiv1.TryJobResponse {
-	job := fsm.Draft(a.v, q.Spec, who)
+	job := submit.Draft(a.v, q.Spec, who)
 	if job == nil {
 		return &apiv1.TryJobResponse{Sentence: "its partition no longer exists"}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/attempts"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -221,7 +222,7 @@ func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at tim
 	switch {
 	case missing == 0 && !key.isStep && awaitsEarlierCleanup(v, key):
 		return nil, barrierIdle // The end of the attempt before is a change, and wakes the barrier.
-	case missing == 0 && key.isStep && fsm.AwaitsFormerHolder(v.Attempt(key.job, key.attempt), v.Step(key.job, key.attempt, key.step)):
+	case missing == 0 && key.isStep && attempts.AwaitsFormerHolder(v.Attempt(key.job, key.attempt), v.Step(key.job, key.attempt, key.step)):
 		return nil, barrierIdle // So is that node's cleanup.
 	case missing == 0 && w.isTooLarge:
 		const message = "the addresses and ports of its %d nodes exceed the limit of 256 KiB for one start; " +
@@ -305,7 +306,7 @@ func (g *launchBarrier) trackAttempt(v *fsm.View, job, number uint32, seen map[w
 	a := v.Attempt(job, number)
 	prepares := a != nil && a.State == apiv1.AttemptState_ATTEMPT_STATE_PREPARING
 	g.track(workKey{job: job, attempt: number}, prepares, a.GetFence(), seen)
-	g.track(workKey{job: job, attempt: number, isNotice: true}, fsm.NoticeOf(a) != nil && (prepares || a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING),
+	g.track(workKey{job: job, attempt: number, isNotice: true}, records.NoticeOf(a) != nil && (prepares || a.State == apiv1.AttemptState_ATTEMPT_STATE_RUNNING),
 		a.GetFence(), seen)
 }
 
@@ -401,7 +402,7 @@ func (g *launchBarrier) hasCheckedResume(key workKey, w *waiting, first uint32) 
 
 // reported returns what a node says of an attempt. A node that has joined the attempt later reports under its own token.
 func (g *launchBarrier) reported(node uint32, a *apiv1.Attempt) *nodev1.ActualAttempt {
-	return g.r.nodes.Reported(node, a.GetJobId(), fsm.FenceOn(a, node))
+	return g.r.nodes.Reported(node, a.GetJobId(), attempts.FenceOn(a, node))
 }
 
 // readinessOf returns what a node found out, nil if it is not prepared.

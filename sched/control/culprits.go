@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/submit"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -113,7 +114,7 @@ func (s *culpritSearch) canPlanSimplestJob(partition *apiv1.Partition) bool {
 	return wake.Catch(func() {
 		p, at := s.load(0)
 		spec := &apiv1.JobSpec{Kind: apiv1.JobKind_JOB_KIND_BATCH, Partitions: []string{partition.Name}, Resources: &apiv1.ResourceRequest{NodesMin: 1}}
-		job := fsm.Draft(s.view, spec, &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Name: "root"})
+		job := submit.Draft(s.view, spec, &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Name: "root"})
 		p.mirror.View().Try(at, s.r.c.limits, mirror.Job(s.view, job))
 	}) == nil
 }

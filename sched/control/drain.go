@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/notices"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -65,12 +65,12 @@ func (a *around) drain(q *apiv1.PlanDrainRequest) (*apiv1.PlanDrainResponse, err
 }
 
 // liftDeadlines returns what a drain that lets jobs finish does to the deadlines of nodes, and notes the first that it lifts.
-func (a *around) liftDeadlines(ids []sched.NodeID, answer *apiv1.PlanDrainResponse) fsm.StopChange {
+func (a *around) liftDeadlines(ids []sched.NodeID, answer *apiv1.PlanDrainResponse) notices.StopChange {
 	var nodes []*apiv1.Node
 	for _, id := range ids {
 		nodes = append(nodes, a.v.Node(uint32(id)))
 	}
-	change := fsm.DrainWith(nodes, nil)
+	change := notices.DrainWith(nodes, nil)
 	for _, n := range nodes {
 		old := n.StopDeadline.GetTime()
 		isLifted := old != nil && change[n.Number] == nil && mirror.Time(old) > a.now
@@ -107,7 +107,7 @@ func (a *around) named(words string) ([]sched.NodeID, error) {
 
 // disturbed returns the jobs that would still run on nodes at a time, those that lose most first. It puts off their ends in the
 // planner's view by the lifted deadlines.
-func (a *around) disturbed(nodes []sched.NodeID, at sched.Time, lifted fsm.StopChange) []*apiv1.DisturbedJob {
+func (a *around) disturbed(nodes []sched.NodeID, at sched.Time, lifted notices.StopChange) []*apiv1.DisturbedJob {
 	on := map[uint32][]sched.NodeID{}
 	for _, id := range nodes {
 		for attempt := range a.v.NodeAttempts(uint32(id)) {

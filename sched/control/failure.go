@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/attempts"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -40,7 +41,7 @@ func (r *leaderTerm) noteFailed(v *fsm.View, beats []*peerv1.Beat) {
 
 // attemptFence returns the token of the attempt of which a node reports under its present token, and else the reported one.
 func attemptFence(v *fsm.View, node uint32, reported *nodev1.ActualAttempt) *apiv1.Fence {
-	if a := v.Attempt(reported.JobId, reported.Fence.GetAttempt()); a != nil && proto.Equal(fsm.FenceOn(a, node), reported.Fence) {
+	if a := v.Attempt(reported.JobId, reported.Fence.GetAttempt()); a != nil && proto.Equal(attempts.FenceOn(a, node), reported.Fence) {
 		return a.Fence
 	}
 	return reported.Fence

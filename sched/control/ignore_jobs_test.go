@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -33,11 +33,11 @@ func TestMaintenanceWithIgnoreJobsLeavesRunningJobsAlone(t *testing.T) {
 		time.Sleep(time.Second)
 		later := start(true)
 		r.eventually(15*time.Minute, "the later job gets its notice", func() bool {
-			return fsm.NoticeOf(r.log.View().Attempt(later, 1)).GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE
+			return records.NoticeOf(r.log.View().Attempt(later, 1)).GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE
 		})
 		time.Sleep(time.Until(at) + time.Minute)
 		for _, id := range jobs {
-			if a := r.log.View().Attempt(id, 1); a.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING || fsm.NoticeOf(a) != nil {
+			if a := r.log.View().Attempt(id, 1); a.State != apiv1.AttemptState_ATTEMPT_STATE_RUNNING || records.NoticeOf(a) != nil {
 				t.Errorf("job %d was not left alone: %v", id, a)
 			}
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/identity"
+	"github.com/muster-hpc/muster/fsm/parts/restore"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -147,7 +148,7 @@ func (f *findings) startsToHold() []*logv1.PastAttempt {
 	latest := map[element]*logv1.PastAttempt{}
 	for _, number := range slices.Sorted(maps.Keys(f.reports)) {
 		for _, past := range f.reports[number].started() {
-			if fsm.JobToHold(f.view, past) == nil {
+			if restore.JobToHold(f.view, past) == nil {
 				continue
 			}
 			key := element{job: cmp.Or(past.ArrayJobId, past.JobId), index: past.ArrayIndex}
@@ -177,7 +178,7 @@ func (f *findings) recommits(v *fsm.View) []*logv1.SettleRestore {
 	var steps []*logv1.SettleRestore
 	for _, number := range slices.Sorted(maps.Keys(f.reports)) {
 		for _, past := range f.reports[number].started() {
-			if fsm.IsLostCommit(v, f.restore, past) {
+			if restore.IsLostCommit(v, f.restore, past) {
 				steps = append(steps, &logv1.SettleRestore{Step: &logv1.SettleRestore_Recommit{Recommit: past}})
 			}
 		}
@@ -249,7 +250,7 @@ func (f *findings) adoptionOf(key placementKey, parts gangParts) *logv1.AdoptAtt
 	}
 	f.addSteps(adopt, parts)
 	for _, part := range parts {
-		if fsm.IsLostExtension(f.restore, known, part.TimeLimitS) {
+		if restore.IsLostExtension(f.restore, known, part.TimeLimitS) {
 			adopt.TimeLimitS = max(adopt.TimeLimitS, part.TimeLimitS)
 		}
 	}
@@ -296,7 +297,7 @@ func (f *findings) addSteps(adopt *logv1.AdoptAttempt, parts gangParts) {
 	running := map[uint32]*apiv1.Step{}
 	for _, part := range parts {
 		for _, step := range part.Steps {
-			if step.State == apiv1.StepState_STEP_STATE_RUNNING && fsm.IsStepAdoptable(f.view.Step(adopt.Job.Id, adopt.Fence.Attempt, step.Id)) {
+			if step.State == apiv1.StepState_STEP_STATE_RUNNING && restore.IsStepAdoptable(f.view.Step(adopt.Job.Id, adopt.Fence.Attempt, step.Id)) {
 				running[step.Id] = step
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/nodes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -110,7 +111,7 @@ func (r *leaderTerm) admit(v *fsm.View, join *nodev1.JoinRequest, at time.Time) 
 	if n.GetReboot() != nil && join.GetRebootFailure().GetEpoch() == n.Epoch {
 		op.RebootFailureMessage = join.RebootFailure.Message
 	}
-	if fsm.MustReboot(n, op) {
+	if nodes.MustReboot(n, op) {
 		return nil, &nodev1.JoinResponse{Again: true, Reboot: true, Epoch: n.Epoch}, nil
 	}
 	return &logv1.Command{Op: &logv1.Command_JoinNode{JoinNode: op}}, nil, nil

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/launch"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
@@ -18,7 +20,7 @@ func (p *planning) telling(v *fsm.View, d *sched.Decisions) (commands []*logv1.C
 		for _, victim := range decision.Victims {
 			id := uint32(victim)
 			a := v.Attempt(id, v.Job(id).GetStatus().GetAttempt())
-			if a == nil || fsm.NoticeOf(a) != nil || !liveness.IsLive(a) {
+			if a == nil || records.NoticeOf(a) != nil || !liveness.IsLive(a) {
 				continue
 			}
 			y := p.mirror.Rules().Yield(a)
@@ -50,11 +52,11 @@ func describePreemption(v *fsm.View, victim, by uint32) string {
 // noticed returns the command that ends an attempt which was told that it will be, when its time is over or it said that everything is saved;
 // before that nil and when to look again. If the job for which it was to make way does not need its nodes any more, the notice is taken back.
 func noticed(v *fsm.View, a *apiv1.Attempt, at time.Time) (*logv1.Command, time.Duration) {
-	n := fsm.NoticeOf(a)
+	n := records.NoticeOf(a)
 	if n == nil {
 		return nil, barrierIdle
 	}
-	if n.ForJob != 0 && !fsm.Waits(v, n.ForJob) {
+	if n.ForJob != 0 && !launch.Waits(v, n.ForJob) {
 		return withdrawing(a, n), 0
 	}
 	if wait := n.Time.AsTime().Add(time.Duration(n.LeadS) * time.Second).Sub(at); wait > 0 && !n.Saved {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/attempts"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/sched"
@@ -69,7 +70,7 @@ func (r *leaderTerm) describePreparation(v *fsm.View, job *apiv1.Job) string {
 	waiting := map[string][]sched.NodeID{}
 	for _, group := range attempt.GetPlacement().GetGroups() {
 		for _, node := range group.Nodes {
-			if awaited := r.nodes.Reported(node, job.Id, fsm.FenceOn(attempt, node)).GetAwaited(); awaited != "" {
+			if awaited := r.nodes.Reported(node, job.Id, attempts.FenceOn(attempt, node)).GetAwaited(); awaited != "" {
 				waiting[awaited] = append(waiting[awaited], sched.NodeID(node))
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/preempt"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -46,7 +47,7 @@ func (u *upkeep) replace(v *fsm.View, at time.Time) (commands []*logv1.Command) 
 				nodes[slices.Index(r.Nodes, c.Failed)] = c.Node
 			}
 			for _, a := range c.Victims {
-				if !victims[a.JobId] && hasLasted(c.Failed) && fsm.NoticeOf(a) == nil {
+				if !victims[a.JobId] && hasLasted(c.Failed) && records.NoticeOf(a) == nil {
 					commands = append(commands, preemptingFor(v, r, a))
 				}
 				victims[a.JobId] = true
@@ -129,7 +130,7 @@ func preemptingFor(v *fsm.View, r *apiv1.Reservation, a *apiv1.Attempt) *logv1.C
 // sparingOthers withdraws the notices of preemptingFor from the jobs that are no victims any more.
 func sparingOthers(v *fsm.View, victims map[uint32]bool) (commands []*logv1.Command) {
 	for a := range v.LiveAttempts() {
-		n := fsm.NoticeOf(a)
+		n := records.NoticeOf(a)
 		isForReservation := n.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_PREEMPTION && n.ForJob == 0
 		if isForReservation && !victims[a.JobId] && liveness.IsLive(a) {
 			commands = append(commands, withdrawing(a, n))

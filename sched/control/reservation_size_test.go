@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/reservations"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -291,7 +291,7 @@ func TestPreemptionForAReplacementNeedsTheFlagAndAPreemptibleJob(t *testing.T) {
 		protected, beside := s.start(safe), s.start(lasting(1, 1, "n2"))
 		large, small := s.start(lasting(2, 8, "n3")), s.start(lasting(9, 4, "n4"))
 		jobs := []uint32{protected, beside, large, small}
-		hasNotice := func() bool { return fsm.NoticeOf(s.log.View().Attempt(small, 1)) != nil }
+		hasNotice := func() bool { return records.NoticeOf(s.log.View().Attempt(small, 1)) != nil }
 
 		s.setDrained("n1", true)
 		s.expect(50*time.Second, "n1 lacks n1 claims n4")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -71,7 +72,7 @@ func (u *upkeep) forewarn(v *fsm.View, at time.Time) []*logv1.Command {
 			}
 			near[a.JobId] = true
 			lead := seconds(fsm.NoticeS(v, a.JobId))
-			if n := fsm.NoticeOf(a); at.Add(lead).Before(begin) || n != nil && !n.Time.AsTime().Add(time.Duration(n.LeadS)*time.Second).After(begin.Add(lead)) {
+			if n := records.NoticeOf(a); at.Add(lead).Before(begin) || n != nil && !n.Time.AsTime().Add(time.Duration(n.LeadS)*time.Second).After(begin.Add(lead)) {
 				continue
 			}
 			// Where maintenance begins sooner than the job can save, it has the time all the same.
@@ -83,7 +84,7 @@ func (u *upkeep) forewarn(v *fsm.View, at time.Time) []*logv1.Command {
 	if changed := v.EntriesChanged(state.EntryReservation); changed != u.looked {
 		u.looked = changed
 		for a := range v.LiveAttempts() {
-			if n := fsm.NoticeOf(a); n.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE && !near[a.JobId] && liveness.IsLive(a) {
+			if n := records.NoticeOf(a); n.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE && !near[a.JobId] && liveness.IsLive(a) {
 				commands = append(commands, withdrawing(a, n))
 			}
 		}

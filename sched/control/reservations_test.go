@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -50,7 +50,7 @@ func TestJobsAreToldOfMaintenanceAndMakeWay(t *testing.T) {
 		at := time.Now().Add(time.Hour)
 		fans := &apiv1.Reservation{Name: "fans", StartTime: stamp(at), EndTime: stamp(at.Add(time.Hour)), NodeList: "ALL", Maintenance: true}
 		r.reserve(making(fans))
-		notice := func() *apiv1.Notice { return fsm.NoticeOf(r.log.View().Attempt(id, 1)) }
+		notice := func() *apiv1.Notice { return records.NoticeOf(r.log.View().Attempt(id, 1)) }
 		time.Sleep(50 * time.Minute)
 		if n := notice(); n != nil {
 			t.Errorf("told long before it needs to know: %v", n)
@@ -119,7 +119,7 @@ func TestANewLeaderGoesOnWithPreemption(t *testing.T) {
 		urgent := spec(1)
 		urgent.Partitions = []string{"urgent"}
 		by := r.submit(urgent)
-		r.eventually(time.Second, "told", func() bool { return fsm.NoticeOf(r.log.View().Attempt(victim, 1)).GetForJob() == by })
+		r.eventually(time.Second, "told", func() bool { return records.NoticeOf(r.log.View().Attempt(victim, 1)).GetForJob() == by })
 		told := time.Now()
 		time.Sleep(20 * time.Second)
 		r.depose()
@@ -153,11 +153,11 @@ func TestANoticeIsTakenBackWhenNobodyNeedsTheNodes(t *testing.T) {
 		urgent := spec(1)
 		urgent.Partitions = []string{"urgent"}
 		by := r.submit(urgent)
-		r.eventually(time.Second, "told", func() bool { return fsm.NoticeOf(r.log.View().Attempt(victim, 1)).GetForJob() == by })
+		r.eventually(time.Second, "told", func() bool { return records.NoticeOf(r.log.View().Attempt(victim, 1)).GetForJob() == by })
 		r.must(&logv1.Command{Principal: &apiv1.Principal{Kind: apiv1.PrincipalKind_PRINCIPAL_KIND_USER, Uid: 1000, Name: "alice"},
 			Op: &logv1.Command_CancelJobs{CancelJobs: &logv1.CancelJobs{JobIds: []uint32{by}}}})
 		time.Sleep(5 * time.Minute)
-		if a := r.log.View().Attempt(victim, 1); fsm.NoticeOf(a) != nil || a.EndTime != nil {
+		if a := r.log.View().Attempt(victim, 1); records.NoticeOf(a) != nil || a.EndTime != nil {
 			t.Errorf("ended for nobody: %v", a)
 		}
 	})

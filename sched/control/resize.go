@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/launch"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/ops/host/wake"
@@ -156,7 +157,7 @@ func (j *runningJob) size() int { return len(j.attempt.Placement.Epochs) }
 
 // movesOffDrainedNodes holds for an elastic job, and for any other that is about to be stopped for a drain.
 func (j *runningJob) movesOffDrainedNodes() bool {
-	n := fsm.NoticeOf(j.attempt)
+	n := records.NoticeOf(j.attempt)
 	if n == nil || n.Cause != apiv1.NoticeCause_NOTICE_CAUSE_DRAIN {
 		return n == nil && j.isElastic()
 	}
@@ -177,7 +178,7 @@ func (j *runningJob) timeLeft() (time.Duration, bool) {
 func (j *runningJob) growth() int {
 	interval := cmp.Or(seconds(j.job.Spec.Recovery.GetElastic().GetGrowIntervalS()), defaultGrowInterval)
 	left, isLimited := j.timeLeft()
-	n := fsm.NoticeOf(j.attempt)
+	n := records.NoticeOf(j.attempt)
 	isGrowing := n.GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_RESIZE && len(n.Leaving) == 0
 	isWorthARestart := n == nil && suspension.Ran(j.attempt, j.at) >= interval && (!isLimited || left > interval)
 	if !j.isElastic() || !isGrowing && !isWorthARestart {
@@ -204,13 +205,13 @@ func (j *runningJob) missingSpares() int {
 
 // refillsSpares reports whether the job only wants lost spares back. One that is about to be stopped has no use for them.
 func (j *runningJob) refillsSpares() bool {
-	return j.growth() == 0 && fsm.NoticeOf(j.attempt) == nil
+	return j.growth() == 0 && records.NoticeOf(j.attempt) == nil
 }
 
 func (j *runningJob) extension(m *mirror.Mirror, add int) sched.Extension {
 	e := sched.Extension{Replacement: *mirror.Replacement(j.view, j.job, j.attempt), Add: add, Refills: j.refillsSpares()}
 	e.Leave, e.Vacated = j.leaving, vacatedNodes(j.attempt)
-	if fsm.Waits(j.view, j.job.Id) {
+	if launch.Waits(j.view, j.job.Id) {
 		m.SetRightToPreempt(j.job, &e.Job)
 	}
 	if left, isLimited := j.timeLeft(); isLimited {
@@ -236,7 +237,7 @@ func (j *runningJob) nextCommand(found sched.Extended) *logv1.Command {
 		return j.changeSpares(change)
 	}
 	switch isReady := len(j.leaving) > 0 && len(found.Replaced) == len(j.leaving); {
-	case fsm.NoticeOf(j.attempt) != nil:
+	case records.NoticeOf(j.attempt) != nil:
 		return nil
 	case isReady && len(j.attempt.Membership.GetReported()) > 0:
 		return j.giveNotice(apiv1.NoticeCause_NOTICE_CAUSE_REPLACEMENT, j.attempt.Membership.Reported[0].Message)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/restore"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -201,7 +202,7 @@ func (s *settlement) finish(ctx context.Context, f *findings, notAdopted []*logv
 
 func holdSteps(starts []*logv1.PastAttempt) []*logv1.SettleRestore {
 	var holds []*logv1.SettleRestore
-	for attempts := range slices.Chunk(starts, fsm.MaxHoldsPerCommand) {
+	for attempts := range slices.Chunk(starts, restore.MaxHoldsPerCommand) {
 		holds = append(holds, &logv1.SettleRestore{Step: &logv1.SettleRestore_Hold{Hold: &logv1.HoldStarted{Attempts: attempts}}})
 	}
 	return holds

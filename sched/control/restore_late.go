@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/power"
+	"github.com/muster-hpc/muster/fsm/parts/restore"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/proto/adoption"
@@ -60,11 +62,11 @@ func (r *leaderTerm) followLateNodes(ctx context.Context) {
 
 // adoptLateWork adopts the attempts of which all nodes have reported, and holds the waiting jobs of the others.
 func (s *settlement) adoptLateWork(ctx context.Context, v *fsm.View) {
-	nodes := fsm.NodesAwaitingAdoption(v)
+	nodes := records.NodesAwaitingAdoption(v)
 	f := &findings{view: v, restore: records.LastRestore(v), reports: s.rollbackCheck.inventories.ofNodes(nodes)}
 	holds := slices.DeleteFunc(f.startsToHold(), func(start *logv1.PastAttempt) bool {
-		isHeld := fsm.JobToHold(v, start).Status.RestoreHold == apiv1.RestoreHold_RESTORE_HOLD_STARTED
-		return isHeld || fsm.LateAdoptionObstacle(v, start) != ""
+		isHeld := restore.JobToHold(v, start).Status.RestoreHold == apiv1.RestoreHold_RESTORE_HOLD_STARTED
+		return isHeld || restore.LateAdoptionObstacle(v, start) != ""
 	})
 	if len(holds) > 0 {
 		s.proposeAll(ctx, f.restore, holdSteps(holds))
@@ -111,7 +113,7 @@ const pointRemedy = "set `controllers` in /etc/muster/agent.yaml and run `muster
 // whyNotAdopted says what the adoption of an attempt waits for; empty if nothing is known to be in its way.
 func (s *settlement) whyNotAdopted(f *findings, live *logv1.LiveAttempt) string {
 	job := live.GetAttempt().GetJobId()
-	if fsm.LateAdoptionObstacle(f.view, live.GetAttempt()) != "" {
+	if restore.LateAdoptionObstacle(f.view, live.GetAttempt()) != "" {
 		return "" // it is adopted, or its nodes are told to end it
 	}
 	names, _ := notation.Expand(live.NodeList) // a malformed list names no node
@@ -133,7 +135,7 @@ func (r *leaderTerm) tendLostMachines(ctx context.Context, v *fsm.View) bool {
 	var numbers []uint32
 	for _, pool := range v.Configuration().GetNodePools() {
 		for n := range v.PoolNodes(pool.Name) {
-			if fsm.MayHaveLostMachine(v, n) {
+			if power.MayHaveLostMachine(v, n) {
 				names, numbers = append(names, n.Spec.Name), append(numbers, n.Number)
 			}
 		}
@@ -142,7 +144,7 @@ func (r *leaderTerm) tendLostMachines(ctx context.Context, v *fsm.View) bool {
 		r.alarm("lost machines", "")
 		return false
 	}
-	deadline := fsm.LostMachineDeadline(v)
+	deadline := power.LostMachineDeadline(v)
 	r.alarm("lost machines", fmt.Sprintf("pools may have started machines for %s after the restored state; those that have not reported by %s "+
 		"are suspended, and until then no job requests these nodes. On each such machine, %s. For the other nodes, run `muster pools down NODES`",
 		foldNames(names), deadline.Format(time.RFC3339), pointRemedy))

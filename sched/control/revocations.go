@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -35,7 +35,7 @@ func (f *findings) lostRevocations() []*logv1.SettleRestore {
 			vote.voters[node.Spec.Name] = report.Revocations
 		}
 	}
-	lost := fsm.StillGranted(f.view, vote.result())
+	lost := identity.StillGranted(f.view, vote.result())
 	if proto.Size(lost) == 0 {
 		return nil
 	}

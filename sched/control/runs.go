@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -151,7 +152,7 @@ func wasSentToQueue(a *apiv1.Attempt) bool {
 	switch a.Failure {
 	case apiv1.FailureClass_FAILURE_CLASS_PREEMPTION:
 		cause := a.Notice.GetCause()
-		return fsm.NoticeOf(a) == nil || cause == apiv1.NoticeCause_NOTICE_CAUSE_PREEMPTION || cause == apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE
+		return records.NoticeOf(a) == nil || cause == apiv1.NoticeCause_NOTICE_CAUSE_PREEMPTION || cause == apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE
 	case apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT, apiv1.FailureClass_FAILURE_CLASS_REQUEUED:
 		return a.Action != apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE
 	}

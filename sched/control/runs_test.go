@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -186,7 +187,7 @@ func TestARunRestartsAcrossMaintenanceAndGetsItsNotice(t *testing.T) {
 		s.wantWholeLimit(3)
 
 		time.Sleep(time.Until(start.Add(-time.Minute)))
-		if n := fsm.NoticeOf(s.attempt()); n.GetCause() != apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE {
+		if n := records.NoticeOf(s.attempt()); n.GetCause() != apiv1.NoticeCause_NOTICE_CAUSE_MAINTENANCE {
 			t.Fatalf("a minute before the maintenance the notice is %v", n)
 		}
 		s.wantQuietWait()

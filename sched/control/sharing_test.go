@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/launch"
 	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -212,7 +213,7 @@ func TestReplicaGroupsTakeBackLentSpares(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 			// Two grace periods in a row would take 10 s.
-			r.eventually(6*time.Second, "replaced", func() bool { return r.job(id).Status.Replacements == 2 && !fsm.Waits(r.log.View(), id) })
+			r.eventually(6*time.Second, "replaced", func() bool { return r.job(id).Status.Replacements == 2 && !launch.Waits(r.log.View(), id) })
 			if time.Sleep(time.Minute); r.standing(4) != "R1 R1 P1 P1" || len(r.refusals()) > 0 {
 				t.Errorf("limit %d: %s; refused: %v", limitS, r.standing(4), r.refusals())
 			}

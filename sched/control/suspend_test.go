@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
@@ -80,7 +80,7 @@ func TestASuspensionMovesNoDeadlineAndNoReservation(t *testing.T) {
 			r.change(id, &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Suspend{Suspend: true}})
 		}
 		r.eventually(125*time.Second, "the deadline ends one", func() bool { return r.job(jobs[0]).Status.State == apiv1.JobState_JOB_STATE_DEADLINE })
-		if n := fsm.NoticeOf(r.log.View().Attempt(jobs[1], 1)); n != nil {
+		if n := records.NoticeOf(r.log.View().Attempt(jobs[1], 1)); n != nil {
 			t.Errorf("told long before: %v", n)
 		}
 		r.eventually(time.Until(at)+5*time.Second, "the other makes way", func() bool { return r.job(jobs[1]).Status.State == apiv1.JobState_JOB_STATE_PENDING })

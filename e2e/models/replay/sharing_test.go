@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/reservations"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -92,7 +93,7 @@ func (w *world) announceMaintenance() {
 }
 
 func (w *world) saveAtNotice() {
-	if r := w.training.run; r != nil && r.isTraining && fsm.NoticeOf(w.attempt()) != nil {
+	if r := w.training.run; r != nil && r.isTraining && records.NoticeOf(w.attempt()) != nil {
 		w.stall(r)
 		w.save(r)
 	}

@@ -12,6 +12,8 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/admission"
+	"github.com/muster-hpc/muster/fsm/parts/attempts"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -227,14 +229,14 @@ func (w *world) watchTimeLimit(j *job, a *apiv1.Attempt) {
 
 // followNotice has a training save when its grace period has begun. Some then say that they are done, and the others wait to be ended.
 func (w *world) followNotice(j *job, a *apiv1.Attempt) {
-	n := fsm.NoticeOf(a)
+	n := records.NoticeOf(a)
 	if n == nil || j.team == nil || j.noticed == a.Number {
 		return
 	}
 	j.noticed = a.Number
 	w.tell("job %d has a notice: %s", j.id, n.Sentence)
 	w.during(j, max(0, duration(n.LeadS)-grace)+busyTick, func() {
-		holds := fsm.NoticeOf(w.view.Attempt(j.id, a.Number)) != nil
+		holds := records.NoticeOf(w.view.Attempt(j.id, a.Number)) != nil
 		w.save(j, holds && w.chance(50))
 	})
 }
@@ -292,7 +294,7 @@ func (w *world) cleanUp(j *job, a *apiv1.Attempt) {
 	confirm := func() {
 		now := cmp.Or(w.view.Attempt(j.id, a.Number), a)
 		for _, number := range now.Unaccounted {
-			w.confirmCleanup(w.nodes[number], now, fsm.FenceOn(now, number))
+			w.confirmCleanup(w.nodes[number], now, attempts.FenceOn(now, number))
 		}
 	}
 	if j.team == nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/quota"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -167,7 +168,7 @@ func (w *world) judgeHarm(j *job, a *apiv1.Attempt) {
 	}
 	for _, r := range w.reservations() {
 		// Maintenance that comes at short notice waits for the end of the grace period.
-		isAtGrace := r.Maintenance && fsm.NoticeOf(a) != nil
+		isAtGrace := r.Maintenance && records.NoticeOf(a) != nil
 		if r.Name == a.Reservation || r.Lend || r.IgnoreJobs || isAtGrace {
 			continue
 		}

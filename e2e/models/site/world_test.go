@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/e2e/harness/fatal"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -175,7 +176,7 @@ func (w *world) nextTurn(next time.Time) time.Time {
 			consider(timer.AsTime().Add(time.Second))
 		}
 		a := w.attemptOf(j)
-		if n := fsm.NoticeOf(a); n != nil {
+		if n := records.NoticeOf(a); n != nil {
 			consider(n.Time.AsTime().Add(duration(n.LeadS)))
 		}
 		if end, isLimited := shownEnd(j); isLimited && w.jobs[j.Id].team != nil {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/updates"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -86,7 +87,7 @@ func (u *user) changeMembers() {
 		update.Change = &apiv1.UpdateJobRequest_Resize{Resize: &apiv1.JobResize{Nodes: 2 + 2*s.rng.Uint32N(3)}}
 	}
 	// Apply relies on the server to refuse a change after which the job could never run.
-	change := fsm.JobChange{View: s.canon, Job: job, Request: update, Caller: u.principal}
+	change := updates.JobChange{View: s.canon, Job: job, Request: update, Caller: u.principal}
 	if spec := change.Resubmission(); spec != nil && new(control.Control).CheckFit(s.canon, spec, change.Owner()) != nil {
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/archive"
 	"github.com/muster-hpc/muster/fsm/outputs"
+	"github.com/muster-hpc/muster/fsm/parts/depend"
 	"github.com/muster-hpc/muster/ops/archive/store"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -35,7 +36,7 @@ type need struct {
 }
 
 // NeedsOf returns what a view cannot tell of some conditions.
-func NeedsOf(view *fsm.View, dependents []fsm.Dependent) Needs {
+func NeedsOf(view *fsm.View, dependents []depend.Dependent) Needs {
 	needs := Needs{view: view, named: map[uint32]*need{}, uids: map[uint32]bool{}}
 	for _, dependent := range dependents {
 		for _, c := range dependent.Conditions {

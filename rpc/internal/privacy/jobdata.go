@@ -5,6 +5,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/archive"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -27,7 +28,7 @@ func Step(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job, step *apiv1.S
 	if !HasJobData(step) || fsm.MayReadEnvironment(view, caller, job) {
 		return step
 	}
-	shown := state.CopyStep(fsm.WithoutVariables(step))
+	shown := state.CopyStep(archive.WithoutVariables(step))
 	if mayReadJobData(view, caller, job) {
 		return shown
 	}

@@ -36,7 +36,7 @@ func TestEveryReasonOfTheClusterHasSlurmsWords(t *testing.T) {
 		expected[name] = true
 	}
 	found := map[string]bool{}
-	for _, dir := range []string{"fsm", "fsm/internal/*", "fsm/recovery", "rpc", "rpc/server", "rpc/server/internal/*", "rpc/client"} {
+	for _, dir := range []string{"fsm", "fsm/*", "fsm/internal/*", "fsm/parts/*", "rpc", "rpc/server", "rpc/server/internal/*", "rpc/client"} {
 		files, err := filepath.Glob(filepath.Join("../../../..", dir, "*.go"))
 		if err != nil {
 			t.Fatal(err)

@@ -27,7 +27,7 @@ var bugs = []bug{
 	},
 	{
 		name: "cancellation-lost", property: check.ExactlyOnce, duration: "40s", faults: "none",
-		replacements: []replacement{{"fsm/cancel.go", "!c.BatchOnly && !c.Full:\n\t\tm.cancelJob(job)\n",
+		replacements: []replacement{{"fsm/parts/updates/cancel.go", "!c.BatchOnly && !c.Full:\n\t\tm.cancelJob(job)\n",
 			"!c.BatchOnly && !c.Full:\n\t\tif !BUG { m.cancelJob(job) }\n"}},
 	},
 	{
@@ -54,16 +54,16 @@ var bugs = []bug{
 	},
 	{
 		name: "group-restarts-before-fence", property: check.OneAttempt, duration: "75s", faults: "isolate-group",
-		replacements: []replacement{{"fsm/groups.go", "if l.Slot == nil {", "if BUG || l.Slot == nil {"}},
+		replacements: []replacement{{"fsm/parts/attempts/groups.go", "if l.Slot == nil {", "if BUG || l.Slot == nil {"}},
 	},
 	{
 		name: "resume-from-second-newest", property: check.NewestResume, duration: "10s", faults: "none",
-		replacements: []replacement{{"fsm/checkpoint.go", "\tif len(best) == 0 {\n\t\treturn nil, nil\n",
+		replacements: []replacement{{"fsm/parts/progress/checkpoint.go", "\tif len(best) == 0 {\n\t\treturn nil, nil\n",
 			"\tif BUG && len(best) > 0 { best = best[1:] }\n\tif len(best) == 0 {\n\t\treturn nil, nil\n"}},
 	},
 	{
 		name: "rollback-forgotten", property: check.NewestResume, duration: "50s", faults: "none",
-		replacements: []replacement{{"fsm/restart.go", "if requested.FromStep != nil {", "if !BUG && requested.FromStep != nil {"}},
+		replacements: []replacement{{"fsm/parts/attempts/restart.go", "if requested.FromStep != nil {", "if !BUG && requested.FromStep != nil {"}},
 	},
 	{
 		// The agent applies the controllers' rules again before it deletes.
@@ -86,29 +86,29 @@ var bugs = []bug{
 	},
 	{
 		name: "agent-restart-ends-jobs", property: check.RestartsCaused, duration: "45s", faults: "agent-outage",
-		replacements: []replacement{{"fsm/node.go", "\t\tm.returnNode(n, j)\n", "\t\tif BUG { m.replaceInstance(n, j) } else { m.returnNode(n, j) }\n"}},
+		replacements: []replacement{{"fsm/parts/nodes/join.go", "\t\tm.returnNode(n, j)\n", "\t\tif BUG { m.replaceInstance(n, j) } else { m.returnNode(n, j) }\n"}},
 	},
 	{
 		name: "apply-reads-the-clock", property: check.EqualDigests, duration: "20s", faults: "none",
-		replacements: []replacement{{"fsm/update.go", `s.Ahead = held, reason, "", nil, false`,
+		replacements: []replacement{{"fsm/parts/updates/update.go", `s.Ahead = held, reason, "", nil, false`,
 			`s.Ahead = held, reason, "", nil, false; if BUG { s.EligibleTime = timestamppb.Now() }`}},
 	},
 	{
 		name: "dependencies-ignored", property: check.Constraints, duration: "10s", faults: "none",
-		replacements: []replacement{{"fsm/depend.go", "if result == fulfilled {",
+		replacements: []replacement{{"fsm/parts/depend/depend.go", "if result == fulfilled {",
 			"if (BUG && result != impossible) || result == fulfilled {"}},
 	},
 	{
 		name: "lost-supervisor-blames-the-job", property: check.JobsBlamed, duration: "90s", faults: "kill-supervisor",
-		replacements: []replacement{{"fsm/infrastructure.go", "\t\tm.failStepByFault(a, node, f)\n", "\t\tif !BUG { m.failStepByFault(a, node, f) }\n"}},
+		replacements: []replacement{{"fsm/parts/attempts/infrastructure.go", "\t\tm.failStepByFault(a, node, f)\n", "\t\tif !BUG { m.failStepByFault(a, node, f) }\n"}},
 	},
 	{
 		name: "power-cut-charges-nodes", property: check.NodesCharged, duration: "45s", faults: "power-cut",
-		replacements: []replacement{{"fsm/fault.go", "|| isAboutOutageLoss(m.cmd) {", "|| !BUG && isAboutOutageLoss(m.cmd) {"}},
+		replacements: []replacement{{"fsm/parts/blame/faults.go", "|| records.IsAboutOutageLoss(m.Command) {", "|| !BUG && records.IsAboutOutageLoss(m.Command) {"}},
 	},
 	{
 		name: "restart-never-starts", property: check.Progress, duration: "10s", faults: "none",
-		replacements: []replacement{{"fsm/attempt.go", "\tfor before := range m.s.Unconcluded(c.JobId) {\n",
-			"\tif BUG && a.Number > 1 { return txn.Refused(staleFence(c.JobId, c.Fence)) }\n\tfor before := range m.s.Unconcluded(c.JobId) {\n"}},
+		replacements: []replacement{{"fsm/parts/launch/start.go", "\tfor before := range m.State.Unconcluded(c.JobId) {\n",
+			"\tif BUG && a.Number > 1 { return txn.Refused(store.RefuseStaleFence(c.JobId, c.Fence)) }\n\tfor before := range m.State.Unconcluded(c.JobId) {\n"}},
 	},
 }

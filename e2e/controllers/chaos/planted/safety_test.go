@@ -31,7 +31,7 @@ var safetyBugs = map[string]safetyBug{
 		"fsm", "TestARerunThatExceedsTheLimitHoldsACollectorOnce",
 	},
 	"operators read environments": {
-		replacement{"fsm/environments.go", "return access.IsOwner(p, job) &&", "return (access.IsOwner(p, job) || BUG && IsOperator(v, p)) &&"},
+		replacement{"fsm/environments.go", "return access.IsOwner(p, job) &&", "return (access.IsOwner(p, job) || BUG && access.IsOperator(v, p)) &&"},
 		"rpc/server", "TestASecretReachesOnlyItsOwnerAndLivesAsLongAsItsJobNeedsIt",
 	},
 	"every rollback has the cost of the newest save": {

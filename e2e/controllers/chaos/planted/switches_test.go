@@ -3,8 +3,12 @@ package planted
 // switches puts a bug behind each field of the Faults types of fsm, fsm/replica, rpc/server and sched/control.
 var switches = []replacement{
 	// These carry the switches to the code that reads them.
-	{"fsm/faults.go", "(Faults) Option { return func(*Machine) {} }", "(f Faults) Option { return func(m *Machine) { m.faults = f } }"},
-	{"fsm/machine.go", "type Machine struct {", "OLD faults Faults"},
+	{"fsm/faults.go", "(Faults) Option { return func(*Machine) {} }", "(f Faults) Option { return func(m *Machine) { m.store.Faults = f } }"},
+	{"fsm/parts/store/store.go", "type Store struct {", `OLD Faults struct {
+		SkipRequestIDs, IgnoreFence, StartUnaccounted, EndOnSilence, UnknownIsNoOp, StepsShareDevices, PlaceUnusable bool
+		DrainWithoutLimit, AcceptAccounted, ResumeTorn, GiveKept, IgnoreQuotas, ChargeTwice, IgnoreReservations      bool
+		KeepFailedOutputs, PreemptInVain, KeepPlacedElements, IgnoreThrottle, IgnoreDependencies, ResumeEarly        bool
+	}`},
 	{"rpc/server/server.go", "agents.New(agents.Config{", "OLD Faults: config.Faults,"},
 	{"rpc/server/internal/agents/service.go", "type Config struct {", "OLD Faults struct{ AnswerBelowSeen, GrantUncommitted bool }"},
 	{"rpc/server/internal/agents/service.go", "type Service struct {", "OLD faults struct{ AnswerBelowSeen, GrantUncommitted bool }"},
@@ -33,35 +37,35 @@ var switches = []replacement{
 	{"fsm/internal/runs/cap.go", "Show(s *apiv1.JobStatus) {", `OLD if has("hidden cap") && l.Cap != nil { l = Limit{Seconds: l.Cap.WholeLimitS} };`},
 
 	// A repeated request is executed again (G1).
-	{"fsm/gate.go", `if cmd.RequestId != "" {`, `if cmd.RequestId != "" && !m.faults.SkipRequestIDs {`},
-	{"fsm/gate.go", `cmd.RequestId != "" && m.s.Bootstrapped()`, "OLD && !m.faults.SkipRequestIDs"},
+	{"fsm/gate.go", `if cmd.RequestId != "" {`, `if cmd.RequestId != "" && !m.store.Faults.SkipRequestIDs {`},
+	{"fsm/gate.go", `cmd.RequestId != "" && m.s.Bootstrapped()`, "OLD && !m.store.Faults.SkipRequestIDs"},
 
 	// Reports and commands of old placements and attempts count as current (G2).
-	{"fsm/attempt.go", "a := m.s.Attempt(job, f.GetAttempt())",
-		"if m.faults.IgnoreFence { return m.s.Attempt(job, m.s.Job(job).GetStatus().GetAttempt()) }; OLD"},
-	{"fsm/outputs.go", "p.Attempt != 0 && p.Attempt != a.Number", "OLD && !m.faults.IgnoreFence"},
-	{"fsm/report.go", "n.Epoch < r.Epoch || !sameInstance(n.Instance, r.Instance)", "(OLD) && !m.faults.IgnoreFence"},
-	{"fsm/report.go", "m.confirmCleanup(a, node)\n\t\treturn\n\t}\n\tif _, index := holding(a, node); index < 0", "OLD && !m.faults.IgnoreFence"},
+	{"fsm/parts/store/attempts.go", "a := s.State.Attempt(job, f.GetAttempt())",
+		"if s.Faults.IgnoreFence { return s.State.Attempt(job, s.State.Job(job).GetStatus().GetAttempt()) }; OLD"},
+	{"fsm/parts/updates/outputs.go", "p.Attempt != 0 && p.Attempt != a.Number", "OLD && !m.Faults.IgnoreFence"},
+	{"fsm/parts/reports/reports.go", "n.Epoch < r.Epoch || !records.IsSameInstance(n.Instance, r.Instance)", "(OLD) && !m.Faults.IgnoreFence"},
+	{"fsm/parts/reports/reports.go", "m.Attempts.ConfirmCleanup(a, node)\n\t\treturn\n\t}\n\tif _, index := records.HeldOn(a, node); index < 0", "OLD && !m.Faults.IgnoreFence"},
 
 	// The next attempt is placed and started before the cleanup of an earlier one is confirmed (G2).
-	{"fsm/attempt.go", "before.Number < a.Number", "OLD && !m.faults.StartUnaccounted"},
-	{"fsm/place.go", "job.Status.State != jobPending && !early", "OLD && !m.faults.StartUnaccounted"},
-	{"fsm/place.go", "current.State != attemptEnded && !early", "OLD && !m.faults.StartUnaccounted"},
-	{"fsm/place.go", "if a.Number == p.Attempt", "OLD || c.m.faults.StartUnaccounted"},
+	{"fsm/parts/launch/start.go", "before.Number < a.Number", "OLD && !m.Faults.StartUnaccounted"},
+	{"fsm/parts/launch/place.go", "job.Status.State != records.JobPending && !early", "OLD && !m.Faults.StartUnaccounted"},
+	{"fsm/parts/launch/place.go", "current.State != records.AttemptEnded && !early", "OLD && !m.Faults.StartUnaccounted"},
+	{"fsm/parts/launch/check.go", "if a.Number == p.Attempt", "OLD || c.m.Faults.StartUnaccounted"},
 
 	// Devices that are kept for a job go to others (G2).
-	{"fsm/place.go", "switch {\n\tcase shape.Overlap(cpus, g.CpuMask):", `
-		if c.m.faults.GiveKept {
+	{"fsm/parts/launch/check.go", "switch {\n\tcase shape.Overlap(cpus, g.CpuMask):", `
+		if c.m.Faults.GiveKept {
 			for _, o := range n.Owners {
-				if l := keptOn(c.m.s.Attempt(state.UnpackAttempt(o)), n.Number); l != nil {
-					cpus, gpus = shape.Without(cpus, l.CpuMask), shape.Without(gpus, l.GpuMask)
+				for _, l := range c.m.State.Attempt(state.UnpackAttempt(o)).GetKept() {
+					if l.Node == n.Number { cpus, gpus = shape.Without(cpus, l.CpuMask), shape.Without(gpus, l.GpuMask) }
 				}
 			}
 		}
 		OLD`},
 
 	// A suspended attempt resumes while other jobs still have some of its CPUs (G2).
-	{"fsm/suspend.go", "m.suspend(a, left, a.Suspension.ByOperator)", "if m.faults.ResumeEarly { left = nil }; OLD"},
+	{"fsm/parts/devices/suspend.go", "m.Suspend(a, left, a.Suspension.ByOperator)", "if m.Faults.ResumeEarly { left = nil }; OLD"},
 
 	// The leader takes an ordinary job for dead before its fence delay is over, or although the witnesses have extended it (G2).
 	{"sched/control/internal/liveness/delayed.go", "due := deadline.Add(delay)", `if n.Spec.TaskAddress == "planted-no-delay" { delay = 0 }; OLD`},
@@ -69,52 +73,52 @@ var switches = []replacement{
 		`OLD; if n.Spec.TaskAddress == "planted-no-late-extension" { found.endsBy = time.Time{} }`},
 
 	// Everything on a silent node is ended (G3).
-	{"fsm/node.go", "case m.s.Job(a.JobId).Spec.AutomaticRecovery", "OLD || m.faults.EndOnSilence"},
+	{"fsm/parts/nodes/loss.go", "case m.State.Job(a.JobId).Spec.AutomaticRecovery", "OLD || m.Faults.EndOnSilence"},
 
 	// Checkpoints of attempts whose cleanup is confirmed are recorded (G4).
-	{"fsm/checkpoint.go", "case a.State == attemptEnded:", "case m.faults.AcceptAccounted: return a, nil; OLD"},
-	{"fsm/checkpoint.go", "index < 0 || !slices.Contains(a.Unaccounted, node)", "(OLD) && !m.faults.AcceptAccounted"},
+	{"fsm/parts/progress/checkpoint.go", "case a.State == records.AttemptEnded:", "case m.Faults.AcceptAccounted: return a, nil; OLD"},
+	{"fsm/parts/progress/checkpoint.go", "index < 0 || !slices.Contains(a.Unaccounted, node)", "(OLD) && !m.Faults.AcceptAccounted"},
 
 	// An attempt resumes from a torn checkpoint (G4).
-	{"fsm/checkpoint.go", "at < 0 || entries[at].Torn", "OLD || m.faults.ResumeTorn"},
+	{"fsm/parts/progress/checkpoint.go", "at < 0 || entries[at].Torn", "OLD || m.Faults.ResumeTorn"},
 
 	// An unknown command is applied as a no-op (G8).
-	{"fsm/gate.go", "op := callOf(cmd)", "if m.faults.UnknownIsNoOp && cmd.Op == nil { return &logv1.Result{Revision: m.rev}, nil }; OLD"},
-	{"fsm/machine.go", "m.examine(batch, entry)\n\tif err != nil", "OLD && !m.faults.UnknownIsNoOp"},
-	{"fsm/machine.go", "m.known(cmd, needs[i]); err != nil", "OLD && !m.faults.UnknownIsNoOp"},
+	{"fsm/gate.go", "op := callOf(cmd)", "if m.store.Faults.UnknownIsNoOp && cmd.Op == nil { return &logv1.Result{Revision: m.store.Revision}, nil }; OLD"},
+	{"fsm/machine.go", "m.examine(batch, entry)\n\tif err != nil", "OLD && !m.store.Faults.UnknownIsNoOp"},
+	{"fsm/machine.go", "m.known(cmd, needs[i]); err != nil", "OLD && !m.store.Faults.UnknownIsNoOp"},
 
 	// A step gets devices that another step holds exclusively.
-	{"fsm/stepdevices.go", "m.holds(a, shares)", "if !m.faults.StepsShareDevices { OLD }"},
+	{"fsm/parts/launch/step_devices.go", "m.holds(a, shares)", "if !m.Faults.StepsShareDevices { OLD }"},
 
 	// Work is placed on devices that a node condition has taken out of use.
-	{"fsm/gres.go", "usable(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDetail {", "OLD if c.m.faults.PlaceUnusable { return nil }"},
+	{"fsm/parts/launch/check.go", "usable(n *apiv1.Node, g *apiv1.NodeGroup) *apiv1.ErrorDetail {", "OLD if c.m.Faults.PlaceUnusable { return nil }"},
 
 	// Health checks drain any number of nodes.
-	{"fsm/health.go", "case !repair.MayDrain(&m.s.View)", "OLD && !m.faults.DrainWithoutLimit"},
+	{"fsm/parts/nodes/health.go", "case !repair.MayDrain(m.View())", "OLD && !m.Faults.DrainWithoutLimit"},
 
 	// Jobs are placed beyond their limits.
-	{"fsm/place.go", "m.s.Level() < level.Accounts", "OLD || m.faults.IgnoreQuotas"},
+	{"fsm/parts/launch/quotas.go", "m.State.Level() < level.Accounts", "OLD || m.Faults.IgnoreQuotas"},
 
 	// An attempt is charged in full again when it ends.
-	{"fsm/charge.go", "charged := int64(tally.Charged(a))", "OLD; if over && m.faults.ChargeTwice { charged = 0 }"},
+	{"fsm/parts/devices/charge.go", "charged := int64(tally.Charged(a))", "OLD; if over && m.Faults.ChargeTwice { charged = 0 }"},
 
 	// Work is placed on nodes that are reserved for others.
-	{"fsm/place.go", "if check.reserved, refusal =", "if m.faults.IgnoreReservations {} else OLD"},
+	{"fsm/parts/launch/check.go", "if check.reserved, refusal =", "if m.Faults.IgnoreReservations {} else OLD"},
 
 	// The outputs of a failed attempt become the job's.
-	{"fsm/outputs.go", "forgetOutputs(a *apiv1.Attempt) {", "OLD if m.faults.KeepFailedOutputs { return }"},
+	{"fsm/parts/attempts/finish.go", "ForgetOutputs(a *apiv1.Attempt) {", "OLD if m.Faults.KeepFailedOutputs { return }"},
 
 	// Victims are ended for jobs that no longer need their nodes, and before their time to save is over.
-	{"fsm/preemption.go", "checkMadeWay(a *apiv1.Attempt, c *logv1.EndAttempt) *apiv1.ErrorDetail {", "OLD if m.faults.PreemptInVain { return nil }"},
+	{"fsm/parts/launch/preemption.go", "checkPreemptionDue(a *apiv1.Attempt, c *logv1.EndAttempt) *apiv1.ErrorDetail {", "OLD if m.Faults.PreemptInVain { return nil }"},
 
 	// An array element that gets its own record also stays in the old one, so it runs twice.
-	{"fsm/array.go", "var high indexes.Set", "if m.faults.KeepPlacedElements { return }; OLD"},
+	{"fsm/parts/depend/arrays.go", "var high indexes.Set", "if m.Faults.KeepPlacedElements { return }; OLD"},
 
 	// An array's throttle is exceeded.
-	{"fsm/array.go", "placed >= most", "OLD && !m.faults.IgnoreThrottle"},
+	{"fsm/parts/launch/place.go", "placed >= most", "OLD && !m.Faults.IgnoreThrottle"},
 
 	// Every dependency counts as fulfilled.
-	{"fsm/depend.go", "if result == fulfilled {", "if result == fulfilled || m.faults.IgnoreDependencies {"},
+	{"fsm/parts/depend/depend.go", "if result == fulfilled {", "if result == fulfilled || m.Faults.IgnoreDependencies {"},
 
 	// ReadIndex trusts hashicorp/raft's VerifyLeader.
 	{"fsm/replica/read.go", "if !m.isLogApplied(check) || !m.isTermCurrent(check)",
@@ -136,23 +140,23 @@ var switches = []replacement{
 
 	// These need no switch: a job's comment or a step's name sets them off. A group restarts while its lost node may still run (G2), and
 	// a job resumes from a local checkpoint that it has abandoned.
-	{"fsm/groups.go", "func AwaitsFormerHolder(a *apiv1.Attempt, step *apiv1.Step) bool {",
+	{"fsm/parts/attempts/groups.go", "func AwaitsFormerHolder(a *apiv1.Attempt, step *apiv1.Step) bool {",
 		`OLD if name := step.Spec.GetName(); len(name) > 19 && name[:19] == "planted-early-group" { return false }`},
-	{"fsm/local_resume.go", "last.Number && !wasResumedFrom", `OLD && v.Job(last.JobId).Spec.Comment != "planted-any-local-set"`},
+	{"fsm/parts/progress/local_resume.go", "last.Number && !wasResumedFrom", `OLD && v.Job(last.JobId).Spec.Comment != "planted-any-local-set"`},
 
 	// Likewise, a job resumes from a shared or a local checkpoint that a rollback has abandoned (G4).
-	{"fsm/restart.go", "if requested.FromStep != nil", `OLD && job.Spec.Comment != "planted-no-rollback"`},
-	{"fsm/local_resume.go", "a.Restart.FromStep != nil", `OLD && v.Job(a.JobId).Spec.Comment != "planted-local-undoes-rollback"`},
+	{"fsm/parts/attempts/restart.go", "if requested.FromStep != nil", `OLD && job.Spec.Comment != "planted-no-rollback"`},
+	{"fsm/parts/progress/local_resume.go", "a.Restart.FromStep != nil", `OLD && v.Job(a.JobId).Spec.Comment != "planted-local-undoes-rollback"`},
 
 	// Likewise, retention removes the newest sound checkpoint, or takes a diverged one for sound because of an old loss (G9).
 	{"checkpoint/retention.go", "keepNewestSound(steps)", `if policy.Job.GetSpec().GetComment() != "planted-prune-sound" { OLD }`},
 	{"fsm/ledger/weights.go", "precedesFiniteLoss(a, c)", `(OLD || tx.State.Job(a.JobId).Spec.Comment == "planted-stale-loss")`},
 
 	// Likewise, a suspicion counts against its node before the job has got further without it (G10).
-	{"fsm/suspicions.go", "if m.s.Level() < level.ConfirmedSuspects", `OLD || c.Spec.Comment == "planted-hasty-suspicion"`},
+	{"fsm/parts/blame/suspects.go", "if m.State.Level() < level.ConfirmedSuspects", `OLD || c.Spec.Comment == "planted-hasty-suspicion"`},
 
 	// Panics. They need no switch: only jobs, partitions and nodes with these names and numbers set them off.
-	{"fsm/submit.go", "func (m *Machine) submitJobs(c *logv1.SubmitJobs) *logv1.Result {",
+	{"fsm/parts/submit/submit.go", "func (m *Manager) SubmitJobs(c *logv1.SubmitJobs) *logv1.Result {",
 		`OLD defer func() { if len(c.Specs) > 0 && c.Specs[0].GetName() == "panic-in-apply" { panic("planted") } }()`},
 	{"sched/pass.go", "func (p *pass) consider(c *class) outcome {", `OLD if c.limitS == 4242 || p.view.partitions["panic-for-all"] != nil { panic("planted") }`},
 	{"sched/control/internal/mirror/jobs.go", "func PlainJob(v *fsm.View, j *apiv1.Job) sched.Job {", `OLD if j.Spec.Name == "panic-in-mirror" { panic("planted") }`},

@@ -37,7 +37,7 @@
 #define ADD(group, w)  group = group | BIT(w)
 #define DROP(group, w) group = group & ~BIT(w)
 
-/* ---- The replicated state (fsm/witnesses.go) ---- */
+/* ---- The replicated state (fsm/parts/nodes/witnesses.go) ---- */
 
 byte leader;                  /* the controller whose entries commit */
 byte oldest, newest;          /* the versions of the node's sets; equal if it has one */

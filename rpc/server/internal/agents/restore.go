@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/restore"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/replica"
@@ -110,7 +111,7 @@ func (h *hold) endsOfLateWork(view *fsm.View) []*nodev1.DesiredAttempt {
 }
 
 func lateWorkObstacle(view *fsm.View, live *logv1.LiveAttempt) string {
-	if obstacle := fsm.LateAdoptionObstacle(view, live.GetAttempt()); obstacle != "" {
+	if obstacle := restore.LateAdoptionObstacle(view, live.GetAttempt()); obstacle != "" {
 		return obstacle
 	}
 	names, _ := notation.Expand(live.NodeList) // a malformed list names no node

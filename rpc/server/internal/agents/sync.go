@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/progress"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
@@ -387,7 +388,7 @@ func releasedJobs(view *fsm.View, node *apiv1.Node, ids []uint32) (released []ui
 			job, _ := state.UnpackAttempt(owner)
 			return job == id
 		}
-		if !slices.ContainsFunc(node.GetOwners(), isJobs) && !fsm.MayNeedLocalDirs(view, id) {
+		if !slices.ContainsFunc(node.GetOwners(), isJobs) && !progress.MayNeedLocalDirs(view, id) {
 			released = append(released, id)
 		}
 	}

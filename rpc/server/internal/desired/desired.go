@@ -11,6 +11,10 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/attempts"
+	"github.com/muster-hpc/muster/fsm/parts/progress"
+	"github.com/muster-hpc/muster/fsm/parts/submit"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -104,7 +108,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 	gang := known.of(view, attempt.Placement)
 	d := &nodev1.DesiredAttempt{
 		Job:          job,
-		Fence:        fsm.FenceOn(attempt, number),
+		Fence:        attempts.FenceOn(attempt, number),
 		Want:         wantAttempt(attempt.State),
 		ImexChannel:  attempt.ImexChannel,
 		NodeList:     gang.nodeList,
@@ -127,12 +131,12 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 		LocalResume:  attempt.LocalResume,
 		FeatureLevel: view.Level(),
 		Suspension:   attempt.Suspension,
-		Notice:       pressing(fsm.NoticeOf(attempt), view, job.Id),
+		Notice:       pressing(records.NoticeOf(attempt), view, job.Id),
 		NoRendezvousEnvironment: job.Spec.GetTaskOptions().GetNoRendezvousEnvironment() ||
 			view.Settings().GetNoRendezvousEnvironment(),
 	}
 	if attempt.FenceDelayMs > 0 {
-		d.FenceDelayMs = uint32(fsm.FenceDelayOn(attempt, view.Node(number)).Milliseconds())
+		d.FenceDelayMs = uint32(records.FenceDelayOn(attempt, view.Node(number)).Milliseconds())
 	}
 	d.LimitNotice = suspension.LimitNotice(attempt)
 	if d.LimitNotice != nil && job.Spec.GetWarnSignal() == nil { // Otherwise the job has chosen its signal, and gets no SIGTERM before the limit.
@@ -159,13 +163,13 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 	if job.Spec.GetCheckpoint().GetLocalDirMb() > 0 {
 		d.FirstAgentAddress = view.Node(nodeAt(attempt.Placement, 0)).GetSpec().GetAgentAddress()
 		state, hasAllJobs := view.(*fsm.View)
-		d.SkipsLocalCheckpoints = hasAllJobs && d.Want == nodev1.WorkState_WORK_STATE_PREPARED && fsm.SkipsLocalCheckpoints(state, attempt)
+		d.SkipsLocalCheckpoints = hasAllJobs && d.Want == nodev1.WorkState_WORK_STATE_PREPARED && progress.SkipsLocalCheckpoints(state, attempt)
 	}
 	if spot.index == 0 {
 		d.Publications, d.Committed = attempt.Publications, bestCommitted(view, job.Id)
 		lookAfter(view, d, attempt)
 		if state, hasAllJobs := view.(*fsm.View); hasAllJobs {
-			d.Evaluated = fsm.EvaluatedCheckpoint(state, job)
+			d.Evaluated = submit.EvaluatedCheckpoint(state, job)
 		}
 	}
 	restrainOlderAgent(view, d, number)

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/fsm/archive"
 	"github.com/muster-hpc/muster/fsm/outputs"
+	"github.com/muster-hpc/muster/fsm/parts/depend"
 	"github.com/muster-hpc/muster/ops/archive/outcome"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -24,7 +25,7 @@ const maxLookups = 10
 func (s *Service) proposeWithLookup(ctx context.Context, command *logv1.Command) (*logv1.Result, error) {
 	view := s.core.Replica.View()
 	isRequeue := command.GetUpdateJobs().GetRequest().GetRequeue()
-	if !isRequeue && len(fsm.Dependents(view, command)) == 0 {
+	if !isRequeue && len(depend.Dependents(view, command)) == 0 {
 		return s.core.Propose(ctx, command, false)
 	}
 	ctx, cancel := core.WithDeadline(ctx)
@@ -57,7 +58,7 @@ func (s *Service) lookUp(ctx context.Context, view *fsm.View, command *logv1.Com
 		}
 	}
 	lookup := &logv1.ArchiveLookup{Moves: view.Archive().GetMoves()}
-	needs := outcome.NeedsOf(view, fsm.Dependents(view, command))
+	needs := outcome.NeedsOf(view, depend.Dependents(view, command))
 	if needs.Empty() {
 		return lookup, nil
 	}

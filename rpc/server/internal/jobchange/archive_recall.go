@@ -133,8 +133,8 @@ func (r *recaller) addJob(ctx context.Context, record *logv1.ArchivedJob) error 
 		return rpc.Refuse(connect.CodeFailedPrecondition, rpc.ReasonTooLarge, subject, fmt.Sprintf(
 			"%s is archived, and with its %d steps it is too large to be changed; submit it again instead", subject, len(record.Steps)))
 	}
-	if fsm.CheckEnvironmentKept(r.view, record.Job) != nil { // Only a requeue would need it, and Apply refuses that.
-		record = fsm.WithoutEnvironments(record)
+	if archive.CheckEnvironmentKept(r.view, record.Job) != nil { // Only a requeue would need it, and Apply refuses that.
+		record = archive.WithoutEnvironments(record)
 	}
 	for _, sha := range archive.BlobsOf(record) {
 		found, err := r.addBlob(ctx, sha, record.Job.Owner.Uid)

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/updates"
 	"github.com/muster-hpc/muster/ops/host/subprocess"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -96,7 +96,7 @@ func hookRefusal(program, sentence string) error {
 
 // askHookAboutChange shows the submit hook a job as it would be after a change. An update cannot carry the hook's edits, so it is
 // refused if the hook edits a field that the update sets, or a field that the hook leaves alone in the unchanged job.
-func (s *Service) askHookAboutChange(ctx context.Context, change fsm.JobChange, after *apiv1.JobSpec) *apiv1.ErrorDetail {
+func (s *Service) askHookAboutChange(ctx context.Context, change updates.JobChange, after *apiv1.JobSpec) *apiv1.ErrorDetail {
 	program := change.View.Settings().GetSubmitHook()
 	question := hookQuestion{action: hookAction(change.Request), owner: change.Owner()}
 	subject := fmt.Sprintf("job %d", change.Job.Id)

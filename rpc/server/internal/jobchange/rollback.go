@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/updates"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -20,7 +20,7 @@ type CheckpointVerifier interface {
 
 // verifyRollback refuses to stop a running job for a checkpoint whose files are gone or damaged. If the job's first node
 // gives no answer, the request goes ahead: the files are verified again before the start, and the job is held if they fail.
-func (s *Service) verifyRollback(ctx context.Context, change fsm.JobChange) *apiv1.ErrorDetail {
+func (s *Service) verifyRollback(ctx context.Context, change updates.JobChange) *apiv1.ErrorDetail {
 	job, target := change.Job, change.RollbackTarget()
 	attempt := change.View.Attempt(job.Id, job.Status.Attempt)
 	if s.verifier == nil || target == nil || attempt.GetState() != apiv1.AttemptState_ATTEMPT_STATE_RUNNING {

@@ -9,6 +9,8 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/submit"
+	"github.com/muster-hpc/muster/fsm/parts/updates"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/ops/host/nss"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -67,8 +69,8 @@ func fitIntoReservation(view *fsm.View, owner *apiv1.Principal, spec *apiv1.JobS
 	if spec.GetReservation() == "" {
 		return
 	}
-	if draft := fsm.Draft(view, spec, owner); draft != nil {
-		spec.TimeMinS = fsm.TimeMinInReservation(view, spec, draft.Status.TimeLimitS)
+	if draft := submit.Draft(view, spec, owner); draft != nil {
+		spec.TimeMinS = updates.TimeMinInReservation(view, spec, draft.Status.TimeLimitS)
 	}
 }
 

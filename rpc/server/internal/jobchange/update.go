@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/parts/updates"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/rpc"
@@ -25,7 +26,7 @@ type updateReview struct {
 	caller  *apiv1.Principal
 	// verdicts spares repeating the checks for records that are alike, as those of an array are.
 	verdicts map[verdictKey]*apiv1.ErrorDetail
-	// topNice is the result of fsm.TopNice. Apply refuses a top across queues, so one value serves the request.
+	// topNice is the result of updates.TopNice. Apply refuses a top across queues, so one value serves the request.
 	topNice *int32
 	refused []refusedTarget
 }
@@ -60,10 +61,10 @@ func (s *Service) reviewUpdate(ctx context.Context, request *apiv1.UpdateJobRequ
 	passed := proto.CloneOf(request)
 	passed.RequestId = ""
 	passed.JobIds = slices.DeleteFunc(passed.JobIds, func(id uint32) bool {
-		return !r.passes(ctx, id, fsm.ChangedRecords(view, request, id))
+		return !r.passes(ctx, id, updates.ChangedRecords(view, request, id))
 	})
 	passed.Elements = slices.DeleteFunc(intake.SortElements(passed.Elements), func(e *apiv1.ArrayElements) bool {
-		return !r.passes(ctx, e.JobId, fsm.ChangedElements(view, request, e))
+		return !r.passes(ctx, e.JobId, updates.ChangedElements(view, request, e))
 	})
 	if request.GetTop() && len(r.refused) > 0 { // the order is set for all jobs or for none
 		passed.JobIds, passed.Elements = nil, nil
@@ -112,7 +113,7 @@ func (r *updateReview) passes(ctx context.Context, id uint32, records []*apiv1.J
 		refusal = &apiv1.ErrorDetail{Reason: "JOB_UNKNOWN", Subject: fmt.Sprintf("job %d", id), Sentence: fmt.Sprintf("job %d does not exist", id)}
 	}
 	for i := 0; i < len(records) && refusal == nil; i++ {
-		refusal = r.check(ctx, fsm.JobChange{View: r.view, Job: records[i], Request: r.request, Caller: r.caller})
+		refusal = r.check(ctx, updates.JobChange{View: r.view, Job: records[i], Request: r.request, Caller: r.caller})
 	}
 	if refusal != nil {
 		r.refused = append(r.refused, refusedTarget{id, refusal})
@@ -120,7 +121,7 @@ func (r *updateReview) passes(ctx context.Context, id uint32, records []*apiv1.J
 	return refusal == nil
 }
 
-func (r *updateReview) check(ctx context.Context, change fsm.JobChange) *apiv1.ErrorDetail {
+func (r *updateReview) check(ctx context.Context, change updates.JobChange) *apiv1.ErrorDetail {
 	if !change.Permitted() { // Apply refuses strangers
 		return nil
 	}
@@ -136,7 +137,7 @@ func (r *updateReview) check(ctx context.Context, change fsm.JobChange) *apiv1.E
 	}
 	if r.request.GetTop() {
 		if r.topNice == nil {
-			nice, refusal := fsm.TopNice(r.view, change.Job)
+			nice, refusal := updates.TopNice(r.view, change.Job)
 			if refusal != nil {
 				return refusal
 			}

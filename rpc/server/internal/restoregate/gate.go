@@ -133,7 +133,7 @@ func isLostJob(view *fsm.View, id uint32) bool {
 // controllers at the same moment as its agent, and so asks before the node has reported.
 func (g *Gate) mayBeAdoptedLate(ctx context.Context, view *fsm.View, id uint32) bool {
 	if isLostJob(view, id) {
-		return g.lostJobQuestions.isRecent(id) || len(fsm.NodesAwaitingAdoption(view)) > 0
+		return g.lostJobQuestions.isRecent(id) || len(records.NodesAwaitingAdoption(view)) > 0
 	}
 	if view.Job(id).GetStatus().GetRestoreHold() == apiv1.RestoreHold_RESTORE_HOLD_UNSPECIFIED {
 		return false

@@ -9,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/admission"
 	"github.com/muster-hpc/muster/fsm/containers"
+	"github.com/muster-hpc/muster/fsm/parts/submit"
 	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -21,7 +22,7 @@ func (f *Checker) Check(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal
 	if v.NodeCount() == 0 {
 		return nil
 	}
-	draft := fsm.Draft(v, spec, owner)
+	draft := submit.Draft(v, spec, owner)
 	if draft == nil {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/nodes"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -162,7 +163,7 @@ func (p *pass) concludeSelfFencedWork(n *absentNode) {
 			if isEnding && !awaitsPowerFence {
 				p.decide(n.Node, "fenced", fenceLostNodeCommand(n.Node))
 			}
-		case isEnding && awaitsPowerFence && !fsm.NeverStartsOn(p.view, a, n.Number):
+		case isEnding && awaitsPowerFence && !nodes.NeverStartsOn(p.view, a, n.Number):
 		case !p.isLiveOn(a, n.Number):
 			p.confirmCleanup(n, a)
 		case p.silent[n.Number] && isRunning(a):
@@ -190,7 +191,7 @@ func (p *pass) endSelfFencedAttempt(n *absentNode, a *apiv1.Attempt) {
 // confirmUnstartedAttempts is for jobs that do not self-fence. It needs no evidence: the node was never told to execute them.
 func (p *pass) confirmUnstartedAttempts(n *absentNode) {
 	for a := range p.view.NodeAttempts(n.Number) {
-		if !selfFences(p.view, a) && fsm.NeverStartsOn(p.view, a, n.Number) {
+		if !selfFences(p.view, a) && nodes.NeverStartsOn(p.view, a, n.Number) {
 			p.confirmCleanup(n, a)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -41,7 +42,7 @@ func provableDelay(v *fsm.View, a *apiv1.Attempt, n *apiv1.Node) time.Duration {
 	if mayPollPeers(n) || hasStaleWitnesses(v, n) {
 		return 0
 	}
-	return allowForSlowClock(fsm.FenceDelayOn(a, n))
+	return allowForSlowClock(records.FenceDelayOn(a, n))
 }
 
 // hasOutlastedDelay reports whether the witnesses have shown that a node's last deadline was over for a delay when they were asked.

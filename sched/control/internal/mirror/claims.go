@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/tally"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -74,7 +75,7 @@ func EndOf(v *fsm.View, a *apiv1.Attempt) sched.Time {
 		return Time(a.EndTime)
 	}
 	end := sched.Never
-	if n := fsm.NoticeOf(a); n != nil {
+	if n := records.NoticeOf(a); n != nil {
 		end = Time(n.Time) + sched.Time(n.LeadS)*1000
 	}
 	if a.TimeLimitS == fsm.Unlimited || a.TimeLimitS == 0 {
@@ -113,7 +114,7 @@ func keepOf(v *fsm.View, j *apiv1.Job) *sched.Keep {
 		return nil
 	}
 	k := &sched.Keep{Partition: j.Status.Partition, Until: Time(a.KeepUntil), Proven: !j.Spec.AutomaticRecovery}
-	k.Elastic, k.Shrinks = j.Spec.Recovery.GetElastic() != nil, len(fsm.NoticeOf(a).GetLeaving()) > 0
+	k.Elastic, k.Shrinks = j.Spec.Recovery.GetElastic() != nil, len(records.NoticeOf(a).GetLeaving()) > 0
 	k.Undecided = a.Diagnosis.GetDeadline() != nil || a.Restart.GetPending() != nil
 	if tally.Holds(j) {
 		k.Counted = useOf(tally.UseOf(a))

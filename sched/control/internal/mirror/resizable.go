@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -29,7 +29,7 @@ func (r *resizable) follow(id uint32, j *apiv1.Job, a *apiv1.Attempt) {
 }
 
 func isResizable(j *apiv1.Job, a *apiv1.Attempt) bool {
-	isDrained := fsm.NoticeOf(a).GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_DRAIN && j.Spec.Requeue
+	isDrained := records.NoticeOf(a).GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_DRAIN && j.Spec.Requeue
 	mustMove := isDrained || len(a.Membership.GetReported()) > 0
 	return j.Spec.Recovery.GetElastic() != nil || j.Spec.Recovery.GetGroupSize() > 0 || mustMove || len(a.Kept) != SparesOf(j, len(a.Placement.Epochs))
 }

@@ -4,8 +4,10 @@ import (
 	"cmp"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/launch"
 	"github.com/muster-hpc/muster/fsm/preempt"
 	"github.com/muster-hpc/muster/fsm/quota"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -83,7 +85,7 @@ func (m *Mirror) setRights(v *fsm.View, j *apiv1.Job, job *sched.Job) {
 	c := &m.customs
 	mayEnterAny := j.Spec.Reservation != "" || len(c.book.Magnetic()) > 0
 	if c.book.Len() > 0 && mayEnterAny {
-		job.Windows = fsm.Enterable(v, c.book, j)
+		job.Windows = launch.Enterable(v, c.book, j)
 	}
 	job.Windowed = j.Spec.Reservation != ""
 	if job.Windowed && len(job.Windows) == 1 && j.Status.Attempt > 0 && v.Attempt(j.Id, j.Status.Attempt).GetReservation() == job.Windows[0] {
@@ -109,7 +111,7 @@ func (m *Mirror) yieldOf(v *fsm.View, a *apiv1.Attempt) *sched.Yield {
 		return nil
 	}
 	by := a.PreemptedBy
-	if n := fsm.NoticeOf(a); n != nil {
+	if n := records.NoticeOf(a); n != nil {
 		by = n.ForJob
 		if by == 0 {
 			return nil

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/submit"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/reserve"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -39,7 +40,7 @@ func (m *MaintenanceAdvisor) Advise(v *fsm.View, spec *apiv1.JobSpec, owner *api
 	if len(announced) == 0 {
 		return ""
 	}
-	draft := fsm.Draft(v, spec, owner)
+	draft := submit.Draft(v, spec, owner)
 	if draft == nil {
 		return ""
 	}

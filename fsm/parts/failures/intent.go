@@ -1,0 +1,49 @@
+package failures
+
+import (
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/parts/outcome"
+	"github.com/muster-hpc/muster/fsm/records"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
+)
+
+// describeIntent fills in what shows that a failure of the program may be meant, or concerns only one of many trials.
+func describeIntent(v *state.View, a *apiv1.Attempt, c *diagnosis.Case) {
+	job, before := v.Job(a.JobId), records.LastStartedBefore(v, a)
+	if v.Level() < level.IntendedFailures || !policy.Applies(job.Spec) {
+		return
+	}
+	mayHaveSaves := len(v.Ledger(job.Id)) > 0 || len(job.Spec.Checkpoint.GetDirectories()) > 0
+	c.IsNoTraining = !mayHaveSaves && trainings.FindLastTrained(v, a) == nil
+	c.IsOneOfMany = job.Status.ArrayJobId != 0 || trainings.IsScript(job.Spec) && trainings.MayHaveFailedInTrial(v, a)
+	if c.IsOneOfMany && trainings.HasDroppedTrial(v, a) { // That save concerns only the trial, and holds no job.
+		c.HasLoadedBadSave = false
+	}
+	if before.GetFailure() != records.ClassUserCode || before.FirstError.GetFingerprint() != c.Error.GetFingerprint() {
+		return
+	}
+	const firstCodeOfSignal = 129 // A shell exits so if its command was killed.
+	result := resultOfScript(v, a)
+	wasStopped := v.LastStep(a.JobId, a.Number).GetEndOrderTime() != nil // srun --wait ends a server so.
+	wasKilled := result.Signal != 0 || result.Code >= firstCodeOfSignal && !wasStopped
+	if result != resultOfScript(v, before) || wasKilled {
+		return
+	}
+	hasFailedTrial := trainings.Failed(v, a) != nil || trainings.FindHiddenCrash(v, a) != nil || trainings.HasDroppedTrial(v, a)
+	c.RepeatsFailedTrial = hasFailedTrial && a.BadOutput == nil && trainings.HasOnlyHopelessTrials(v, a, before)
+	c.FailsAfterTraining = trainings.HasFinished(v, before) && trainings.HasFinished(v, a)
+	if silent := trainings.FindSilentEnd(v, a); silent != nil && result == resultOfScript(v, silent) {
+		c.MayFailAfterTraining, c.Older = true, nil // It failed so before it had loaded its newest save.
+	}
+}
+
+func resultOfScript(v *state.View, a *apiv1.Attempt) (e outcome.Exit) {
+	for _, x := range v.Step(a.JobId, a.Number, state.BatchStep).GetExits() {
+		e = outcome.Exit{Code: x.Code, Signal: x.Signal}
+	}
+	return e
+}
