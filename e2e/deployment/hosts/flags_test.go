@@ -30,7 +30,7 @@ func TestDaemonsThatRunWithFlagsAreLedToConfigurationFiles(t *testing.T) {
 		}
 	}
 	c1.Env = c1.Env[:len(c1.Env)-1]
-	site.Follow(Page{Path: "docs/operator/upgrades.md", Sections: []string{section}, Replace: []string{
+	site.Follow(Page{Path: "docs/operator/from-flags.md", Replace: []string{
 		"CONTROLLER_FLAGS", controllerFlags, "AGENT_FLAGS", agentFlags, "AGENT_PID CONTROLLER_PID", agent + " " + controller,
 	}})
 	c1.Must("muster doctor host")

@@ -10,7 +10,7 @@ import (
 
 // ConversionRemedy is for a daemon that is started with flags. `muster init` refuses such a host, and `muster host start` cannot start it.
 const ConversionRemedy = "write the file from the daemon's flags, as \"From flags to configuration files\" in " +
-	"docs/operator/upgrades.md shows"
+	"docs/operator/from-flags.md shows"
 
 // CheckHasConfigFiles names a daemon that has a certificate in its usual directory, but no configuration file.
 func (h *Host) CheckHasConfigFiles(daemons ...Daemon) error {
