@@ -36,12 +36,12 @@ func TestExitsDecideHowAJobEnds(t *testing.T) {
 		exit   outcome.Exit
 	}{
 		"0":        {&logv1.StepEnded{Exits: exits(0, 1, 0, 0)}, apiv1.JobState_JOB_STATE_COMPLETED, 0, outcome.Exit{}},
-		"code":     {&logv1.StepEnded{Exits: exits(0, 1, 3, 0)}, apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_NON_ZERO_EXIT_CODE, outcome.Exit{3, 0}},
-		"signal":   {&logv1.StepEnded{Exits: exits(0, 1, 0, 9)}, apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_RAISED_SIGNAL, outcome.Exit{0, 9}},
-		"time":     {&logv1.StepEnded{Exits: exits(0, 1, 0, 15), TimeLimit: true}, apiv1.JobState_JOB_STATE_TIMEOUT, apiv1.WaitReason_WAIT_REASON_TIME_LIMIT, outcome.Exit{0, 15}},
-		"memory":   {&logv1.StepEnded{Exits: memory}, apiv1.JobState_JOB_STATE_OUT_OF_MEMORY, apiv1.WaitReason_WAIT_REASON_OUT_OF_MEMORY, outcome.Exit{0, 9}},
-		"launch":   {&logv1.StepEnded{Exits: launch}, apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_NON_ZERO_EXIT_CODE, outcome.Exit{1, 0}},
-		"no lease": {&logv1.StepEnded{Exits: exits(0, 1, 0, 9), Deadline: true}, apiv1.JobState_JOB_STATE_NODE_FAIL, apiv1.WaitReason_WAIT_REASON_NODE_DOWN, outcome.Exit{0, 9}},
+		"code":     {&logv1.StepEnded{Exits: exits(0, 1, 3, 0)}, apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_NON_ZERO_EXIT_CODE, outcome.Exit{Code: 3}},
+		"signal":   {&logv1.StepEnded{Exits: exits(0, 1, 0, 9)}, apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_RAISED_SIGNAL, outcome.Exit{Signal: 9}},
+		"time":     {&logv1.StepEnded{Exits: exits(0, 1, 0, 15), TimeLimit: true}, apiv1.JobState_JOB_STATE_TIMEOUT, apiv1.WaitReason_WAIT_REASON_TIME_LIMIT, outcome.Exit{Signal: 15}},
+		"memory":   {&logv1.StepEnded{Exits: memory}, apiv1.JobState_JOB_STATE_OUT_OF_MEMORY, apiv1.WaitReason_WAIT_REASON_OUT_OF_MEMORY, outcome.Exit{Signal: 9}},
+		"launch":   {&logv1.StepEnded{Exits: launch}, apiv1.JobState_JOB_STATE_FAILED, apiv1.WaitReason_WAIT_REASON_NON_ZERO_EXIT_CODE, outcome.Exit{Code: 1}},
+		"no lease": {&logv1.StepEnded{Exits: exits(0, 1, 0, 9), Deadline: true}, apiv1.JobState_JOB_STATE_NODE_FAIL, apiv1.WaitReason_WAIT_REASON_NODE_DOWN, outcome.Exit{Signal: 9}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := twoNodes(t)
