@@ -45,7 +45,7 @@ Check that a controller with these options can start on this machine. It opens n
 
 Check the options and print them as a configuration file for --config, with every other option as a comment.
 `,
-	"raise-level": `Usage: muster-controller raise-level --dir DIR [--others TERM:INDEX[,…]]
+	"raise-level": `Usage: muster-controller raise-level --dir DIR [--others ID=TERM:INDEX[,…]]
 
 Raise a state below feature level 12 to that level, so that this release can run it. Stop all controllers first. Jobs, accounts and
 the history stay; the old Raft log and snapshots are moved to DIR/replaced-TIME. A state of level 12 or higher is left alone.

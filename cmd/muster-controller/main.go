@@ -6,7 +6,7 @@
 //	muster-controller rejoin --dir DIR [… --join HOST:PORT[,…]]    sets damaged state aside and comes back as a learner
 //	muster-controller verify --dir DIR                             checks all files of a controller that does not run
 //	muster-controller skip --dir DIR --index N                     drops the log entry at which every controller stops
-//	muster-controller raise-level --dir DIR [--others TERM:INDEX]  raises the state of an older release so that this one runs it
+//	muster-controller raise-level --dir DIR [--others ENDS]        raises the state of an older release so that this one runs it
 //	muster-controller version
 //
 // DIR/tls holds ca.pem, cert.pem and key.pem; the certificate's name is NAME and its role muster-controller. When it

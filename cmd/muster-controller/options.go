@@ -38,8 +38,8 @@ type options struct {
 	console             consoleport.Options
 	// skipIndex is the log entry of the verb "skip".
 	skipIndex uint64
-	// otherLogs are the ends of the other voters' logs, for the verb "raise-level".
-	otherLogs []replica.LogPosition
+	// otherLogs are the ends of the other voters' logs by member id, for the verb "raise-level".
+	otherLogs map[string]replica.LogPosition
 	// file has the options that were set, by flag or by --config.
 	file *daemonconfig.Options
 }
@@ -74,7 +74,7 @@ func parse(verb string, args []string, help io.Writer) (_ *options, err error) {
 	}
 	var others daemonconfig.CommaList
 	if verb == "raise-level" {
-		flags.Var(&others, "others", "the ends of the other voters' logs, as `TERM:INDEX[,…]`")
+		flags.Var(&others, "others", "the ends of the other voters' logs, as `ID=TERM:INDEX[,…]`")
 	}
 	err = flags.Parse(args)
 	if errors.Is(err, flag.ErrHelp) {

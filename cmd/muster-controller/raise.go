@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -25,8 +26,8 @@ func raiseLevel(o *options, stdout io.Writer) error {
 	warnings := clusterconfig.RaiseWarnings(survivor.Machine.Publish(), level.Min)
 	aside, err := survivor.Raise(o.dir, o.otherLogs)
 	if errors.Is(err, replica.ErrTooFewLogs) {
-		return fmt.Errorf("%w. Stop all controllers, and run this command on each to see where its log ends. On the one with the highest "+
-			"term, and then the highest index, repeat it with --others TERM:INDEX[,…]", err)
+		return fmt.Errorf("%w. This log ends at %s=%v (ID=TERM:INDEX). Run this command on each stopped controller. On the one with "+
+			"the highest term, and then the highest index, repeat it with the others' ends in --others", err, survivor.ID, survivor.Last)
 	}
 	if err != nil {
 		return err
@@ -42,13 +43,15 @@ func raiseLevel(o *options, stdout io.Writer) error {
 	return nil
 }
 
-func parseLogPositions(words []string) (positions []replica.LogPosition, _ error) {
+func parseLogPositions(words []string) (map[string]replica.LogPosition, error) {
+	positions := map[string]replica.LogPosition{}
 	for _, word := range words {
+		id, end, _ := strings.Cut(word, "=")
 		var p replica.LogPosition
-		if _, err := fmt.Sscanf(word, "%d:%d", &p.Term, &p.Index); err != nil || p.String() != word {
-			return nil, fmt.Errorf("%q is not TERM:INDEX", word)
+		if _, err := fmt.Sscanf(end, "%d:%d", &p.Term, &p.Index); err != nil || p.String() != end {
+			return nil, fmt.Errorf("%q is not ID=TERM:INDEX; copy what this command prints on the other controllers", word)
 		}
-		positions = append(positions, p)
+		positions[id] = p
 	}
 	return positions, nil
 }

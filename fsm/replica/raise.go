@@ -61,10 +61,10 @@ func readSnapshotLevel(dir string) (uint32, error) {
 // Raise raises a survivor's state to level.Min, and writes it to the survivor's directory as a cluster of one new member. The other
 // members then rejoin and copy that state, so no two replicas replay an old level. It returns the directory with the old files.
 //
-// others are the ends of the other voters' logs, read after all had stopped. The survivor must be able to win an election among
-// them. Its log then has every committed entry, so unlike Restore this loses nothing and keeps the incarnation. If Raise is
-// interrupted, the directory holds the old member or the new one.
-func (s *Survivor) Raise(dir string, others []LogPosition) (aside string, err error) {
+// others has the ends of the other voters' logs by member id, read after all had stopped. The survivor must be able to win an
+// election among them. Its log then has every committed entry, so unlike Restore this loses nothing and keeps the incarnation.
+// If Raise is interrupted, the directory holds the old member or the new one.
+func (s *Survivor) Raise(dir string, others map[string]LogPosition) (aside string, err error) {
 	if err := s.checkElectable(others); err != nil {
 		return "", err
 	}
@@ -91,21 +91,26 @@ func (s *Survivor) Raise(dir string, others []LogPosition) (aside string, err er
 }
 
 // ErrTooFewLogs means that Raise was not given the ends of a majority's logs.
-var ErrTooFewLogs = errors.New("this log may lack committed entries")
+var ErrTooFewLogs = errors.New("nothing was changed yet")
 
-func (s *Survivor) checkElectable(others []LogPosition) error {
+func (s *Survivor) checkElectable(others map[string]LogPosition) error {
 	for _, other := range others {
 		if other.IsAheadOf(s.Last) {
 			return fmt.Errorf("this log ends at %v, so it may lack committed entries: raise the controller whose log ends at %v", s.Last, other)
 		}
 	}
-	voters := slices.DeleteFunc(slices.Clone(s.Servers), func(server Server) bool { return !server.Voter })
-	votes := len(others)
-	if slices.ContainsFunc(voters, func(server Server) bool { return server.ID == s.ID }) {
-		votes++
+	voters, votes := 0, 0
+	for _, server := range s.Servers {
+		if !server.Voter {
+			continue
+		}
+		voters++
+		if server.ID == s.ID || others[server.ID].Index > 0 {
+			votes++
+		}
 	}
-	if quorum := len(voters)/2 + 1; votes < quorum {
-		return fmt.Errorf("%w: it ends at %v, and must be the newest among at least %d of the %d voters", ErrTooFewLogs, s.Last, quorum, len(voters))
+	if quorum := voters/2 + 1; votes < quorum {
+		return fmt.Errorf("%w: the logs of at least %d of the %d voters must be compared", ErrTooFewLogs, quorum, voters)
 	}
 	return nil
 }

@@ -52,17 +52,21 @@ func TestEveryOlderLevelIsRefusedUntilItIsRaised(t *testing.T) {
 func TestOnlyTheNewestLogOfAMajorityIsRaised(t *testing.T) {
 	servers := []Server{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true}, {ID: "learner"}}
 	last, shorter, ofLaterTerm := LogPosition{Term: 2, Index: 9}, LogPosition{Term: 2, Index: 8}, LogPosition{Term: 3, Index: 5}
+	type ends = map[string]LogPosition
 	for _, c := range []struct {
 		id     string
-		others []LogPosition
+		others ends
 		want   bool
 	}{
 		{"a", nil, false},
-		{"a", []LogPosition{shorter}, true},
-		{"a", []LogPosition{last, last}, true},
-		{"a", []LogPosition{shorter, ofLaterTerm}, false},
-		{"learner", []LogPosition{last}, false},
-		{"learner", []LogPosition{last, shorter}, true},
+		{"a", ends{"b": shorter}, true},
+		{"a", ends{"b": last, "c": last}, true},
+		{"a", ends{"b": shorter, "c": ofLaterTerm}, false},
+		{"a", ends{"a": last}, false},
+		{"a", ends{"b": {}}, false},
+		{"a", ends{"learner": last, "mistyped": last}, false},
+		{"learner", ends{"a": last}, false},
+		{"learner", ends{"a": last, "b": shorter}, true},
 	} {
 		s := &Survivor{ID: c.id, Servers: servers, Last: last}
 		if err := s.checkElectable(c.others); (err == nil) != c.want {

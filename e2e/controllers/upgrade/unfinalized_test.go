@@ -54,21 +54,21 @@ func (s *site) raiseOffline(old, current string) {
 	command := func(prefix, name string) string {
 		return strings.Replace(pageCommand(s.t, prefix), "/var/lib/muster/controller", name+"/data", 1)
 	}
-	ends := map[string]replica.LogPosition{}
+	ends, printed := map[string]replica.LogPosition{}, map[string]string{}
 	for _, name := range siteControllers {
 		out, err := s.run(current, command("muster-controller raise-level", name))
 		var end replica.LogPosition
-		if _, scanErr := fmt.Sscanf(regexp.MustCompile(`\d+:\d+`).FindString(out), "%d:%d", &end.Term, &end.Index); err == nil || scanErr != nil {
+		if _, scanErr := fmt.Sscanf(regexp.MustCompile(`=\d+:\d+`).FindString(out), "=%d:%d", &end.Term, &end.Index); err == nil || scanErr != nil {
 			s.t.Fatalf("want a refusal with the end of the log: %v\n%s", err, out)
 		}
-		ends[name] = end
+		ends[name], printed[name] = end, regexp.MustCompile(`\S+=\d+:\d+`).FindString(out)
 	}
 	newest, other := "c2", "c3"
 	if ends[other].IsAheadOf(ends[newest]) {
 		newest, other = other, newest
 	}
-	s.mustRefuse(current, fmt.Sprint(command("muster-controller raise-level", "c1"), " --others ", ends[other]), "may lack committed entries")
-	said := s.must(current, fmt.Sprint(command("muster-controller raise-level", newest), " --others ", ends["c1"], ",", ends[other]))
+	s.mustRefuse(current, fmt.Sprint(command("muster-controller raise-level", "c1"), " --others ", printed[other]), "may lack committed entries")
+	said := s.must(current, fmt.Sprint(command("muster-controller raise-level", newest), " --others ", printed["c1"], ",", printed[other]))
 	words := strings.Fields(said)
 	for _, name := range []string{"c1", other} {
 		s.must(current, strings.Replace(command("muster-controller rejoin", name), "c1:7800", words[slices.Index(words, "--join")+1], 1))

@@ -31,9 +31,9 @@ func RaiseAll(dirs []string) (isRaised bool, _ error) {
 	}
 	raised := survivors[newest]
 	delete(survivors, newest)
-	var others []replica.LogPosition
+	others := map[string]replica.LogPosition{}
 	for _, survivor := range survivors {
-		others = append(others, survivor.Last)
+		others[survivor.ID] = survivor.Last
 	}
 	if _, err := raised.Raise(newest, others); err != nil {
 		return false, fmt.Errorf("raise the state in %s to feature level %d: %w", newest, level.Min, err)
