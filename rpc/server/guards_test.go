@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -317,5 +318,15 @@ func TestListsAreCountedBeforeARequestIsDecoded(t *testing.T) {
 	_, err := g.ann.Jobs().ListJobs(t.Context(), &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{States: make([]apiv1.JobState, 200_000)}})
 	if errdetail.Reason(err) != rpc.ReasonTooMany || !strings.Contains(errdetail.Sentence(err), "131073 or more") { // a handler would know the length
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestTheRaiseWarnsOfUsersWhoLoseAQos(t *testing.T) {
+	g := newGuarded(t, level.ClosedLists-1)
+	g.submit(g.bea, func(j *apiv1.JobSubmission) { j.Spec.Qos = "gold" })
+	submitOne(t, g.ann, "plain")
+	warnings := strings.Join(clusterconfig.RaiseWarnings(g.leader.View(), level.Min), "\n")
+	if !strings.Contains(warnings, "user bea has jobs with QOS gold") || strings.Contains(warnings, "user ann") {
+		t.Errorf("the warnings are: %s", warnings)
 	}
 }
