@@ -8,9 +8,9 @@ import (
 	"github.com/muster-hpc/muster/fsm/replica"
 )
 
-// RaiseAll raises the data directories of all controllers of a stopped cluster, if an older release has left one below level.Min. The
-// newest log is raised, and the other controllers copy its state when they start. All keep their old files. It may be interrupted and
-// repeated.
+// RaiseAll raises the data directories of a stopped cluster's controllers, if one is below level.Min.
+// The newest log is raised, and the other controllers copy its state when they start.
+// All keep their old files. It may be interrupted and repeated.
 func RaiseAll(dirs []string) (isRaised bool, _ error) {
 	if !slices.ContainsFunc(dirs, func(dir string) bool { return replica.CheckLevel(dir) != nil }) {
 		return false, nil
