@@ -72,6 +72,7 @@ var rules = []rule{
 	{"proto/internal/openapigen", nil},
 	{"proto/notation", nil},
 	{"proto/textfmt", nil},
+	{"proto/steptree", nil},
 	{"proto/wiring", nil},
 	{"proto/constraint", nil},
 	{"proto/fabric", []string{"proto/notation"}},
