@@ -130,7 +130,7 @@ var rules = []rule{
 	{"rpc/agentsocket", []string{"proto", "rpc/errdetail", "ops/host/hostlayout"}},
 	{"rpc/internal/oidcauth", []string{"proto", "ops/pki/oidcclient"}},
 	{"rpc", []string{"proto", "rpc", "ops/host/clustertime"}},
-	{"node/run", []string{"proto/muster/supervisor", "proto/muster/api", "proto/notation", "ops/host", "node/run", "node/internal/procowner"}},
+	{"node/run", []string{"proto/muster/supervisor", "proto/muster/api", "proto/notation", "proto/steptree", "ops/host", "node/run", "node/internal/procowner"}},
 	{"node/gpu", []string{"proto/muster/node", "proto/muster/api", "proto/notation", "proto/wiring", "ops/host", "node/gpu"}},
 	{"node/image/imagespec", []string{"proto/muster/api", "proto/muster/supervisor"}},
 	{"node/image", []string{"proto", "node/image", "node/rights", "ops/host"}},

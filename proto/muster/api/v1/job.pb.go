@@ -6911,10 +6911,12 @@ type PreparedNode struct {
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	// Free port reserved for the rendezvous (MASTER_PORT).
 	Port uint32 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
-	// Port of the step's PMI server; only on the first node of a step that uses PMI.
+	// Port of the step's PMI server; only on the nodes of a step that have children in its PMI tree.
 	PmiPort uint32 `protobuf:"varint,4,opt,name=pmi_port,json=pmiPort,proto3" json:"pmi_port,omitempty"`
 	// Port on which the step's supervisor answers liveness probes; 0 if none.
-	AlivePort     uint32 `protobuf:"varint,5,opt,name=alive_port,json=alivePort,proto3" json:"alive_port,omitempty"`
+	AlivePort uint32 `protobuf:"varint,5,opt,name=alive_port,json=alivePort,proto3" json:"alive_port,omitempty"`
+	// Width of the step's PMI tree; only on its first node. 0 means that all nodes connect to the first (feature level 13).
+	PmiWidth      uint32 `protobuf:"varint,6,opt,name=pmi_width,json=pmiWidth,proto3" json:"pmi_width,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6981,6 +6983,13 @@ func (x *PreparedNode) GetPmiPort() uint32 {
 func (x *PreparedNode) GetAlivePort() uint32 {
 	if x != nil {
 		return x.AlivePort
+	}
+	return 0
+}
+
+func (x *PreparedNode) GetPmiWidth() uint32 {
+	if x != nil {
+		return x.PmiWidth
 	}
 	return 0
 }
@@ -15612,14 +15621,15 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04mask\x18\x02 \x03(\x04R\x04mask\"U\n" +
 	"\tPlacement\x120\n" +
 	"\x06groups\x18\x01 \x03(\v2\x18.muster.api.v1.NodeGroupR\x06groups\x12\x16\n" +
-	"\x06epochs\x18\x02 \x03(\rR\x06epochs\"\x8a\x01\n" +
+	"\x06epochs\x18\x02 \x03(\rR\x06epochs\"\xa7\x01\n" +
 	"\fPreparedNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04port\x18\x03 \x01(\rR\x04port\x12\x19\n" +
 	"\bpmi_port\x18\x04 \x01(\rR\apmiPort\x12\x1d\n" +
 	"\n" +
-	"alive_port\x18\x05 \x01(\rR\talivePort\"\x9e\x02\n" +
+	"alive_port\x18\x05 \x01(\rR\talivePort\x12\x1b\n" +
+	"\tpmi_width\x18\x06 \x01(\rR\bpmiWidth\"\x9e\x02\n" +
 	"\vSignalOrder\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\rR\x06signal\x12\x17\n" +

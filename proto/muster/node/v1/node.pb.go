@@ -540,6 +540,8 @@ type ActualStep struct {
 	Port uint32 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
 	// Port at which its supervisor serves the process managers of the other nodes; 0 if it serves none.
 	PmiPort uint32 `protobuf:"varint,4,opt,name=pmi_port,json=pmiPort,proto3" json:"pmi_port,omitempty"`
+	// Width of the tree of process managers for which its supervisor is prepared; 0 if it knows only the star (feature level 13).
+	PmiWidth uint32 `protobuf:"varint,30,opt,name=pmi_width,json=pmiWidth,proto3" json:"pmi_width,omitempty"`
 	// Port at which its supervisor answers whoever asks whether the step is alive; 0 if it does not.
 	AlivePort uint32 `protobuf:"varint,5,opt,name=alive_port,json=alivePort,proto3" json:"alive_port,omitempty"`
 	// Why its tasks are being ended here though nobody ordered it: the controllers end the step on its other nodes, too. Unset otherwise.
@@ -605,6 +607,13 @@ func (x *ActualStep) GetPort() uint32 {
 func (x *ActualStep) GetPmiPort() uint32 {
 	if x != nil {
 		return x.PmiPort
+	}
+	return 0
+}
+
+func (x *ActualStep) GetPmiWidth() uint32 {
+	if x != nil {
+		return x.PmiWidth
 	}
 	return 0
 }
@@ -1562,6 +1571,10 @@ type DesiredStep struct {
 	MasterPort uint32 `protobuf:"varint,7,opt,name=master_port,json=masterPort,proto3" json:"master_port,omitempty"`
 	// Port of the process manager at the master address; 0 if there is none.
 	PmiPort uint32 `protobuf:"varint,8,opt,name=pmi_port,json=pmiPort,proto3" json:"pmi_port,omitempty"`
+	// Width of the tree of process managers; 0 means a star around the master address (feature level 13).
+	PmiWidth uint32 `protobuf:"varint,30,opt,name=pmi_width,json=pmiWidth,proto3" json:"pmi_width,omitempty"`
+	// With pmi_width: where the process manager of this node's parent listens (host:port); empty on the first node.
+	PmiParent string `protobuf:"bytes,31,opt,name=pmi_parent,json=pmiParent,proto3" json:"pmi_parent,omitempty"`
 	// Stands in for tasks_per_node, run-length folded, if the request had takes_folded_counts.
 	FoldedTasksPerNode string `protobuf:"bytes,9,opt,name=folded_tasks_per_node,json=foldedTasksPerNode,proto3" json:"folded_tasks_per_node,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -1652,6 +1665,20 @@ func (x *DesiredStep) GetPmiPort() uint32 {
 		return x.PmiPort
 	}
 	return 0
+}
+
+func (x *DesiredStep) GetPmiWidth() uint32 {
+	if x != nil {
+		return x.PmiWidth
+	}
+	return 0
+}
+
+func (x *DesiredStep) GetPmiParent() string {
+	if x != nil {
+		return x.PmiParent
+	}
+	return ""
 }
 
 func (x *DesiredStep) GetFoldedTasksPerNode() string {
@@ -4888,13 +4915,14 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\bposition\x18\b \x01(\v2\x17.muster.log.v1.PositionR\bposition\x12#\n" +
 	"\rfeature_level\x18\t \x01(\rR\ffeatureLevel\x12\x16\n" +
 	"\x06reboot\x18\n" +
-	" \x01(\bR\x06reboot\"\x83\x02\n" +
+	" \x01(\bR\x06reboot\"\xa0\x02\n" +
 	"\n" +
 	"ActualStep\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\rR\x06stepId\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.muster.node.v1.WorkStateR\x05state\x12\x12\n" +
 	"\x04port\x18\x03 \x01(\rR\x04port\x12\x19\n" +
-	"\bpmi_port\x18\x04 \x01(\rR\apmiPort\x12\x1d\n" +
+	"\bpmi_port\x18\x04 \x01(\rR\apmiPort\x12\x1b\n" +
+	"\tpmi_width\x18\x1e \x01(\rR\bpmiWidth\x12\x1d\n" +
 	"\n" +
 	"alive_port\x18\x05 \x01(\rR\talivePort\x125\n" +
 	"\afailure\x18\x06 \x01(\v2\x1b.muster.node.v1.StepFailureR\afailure\x12&\n" +
@@ -4980,7 +5008,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05Grant\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12&\n" +
-	"\x0ffence_window_ms\x18\x03 \x01(\rR\rfenceWindowMs\"\xd6\x02\n" +
+	"\x0ffence_window_ms\x18\x03 \x01(\rR\rfenceWindowMs\"\x92\x03\n" +
 	"\vDesiredStep\x12'\n" +
 	"\x04step\x18\x01 \x01(\v2\x13.muster.api.v1.StepR\x04step\x12-\n" +
 	"\x04want\x18\x02 \x01(\x0e2\x19.muster.node.v1.WorkStateR\x04want\x12\x1d\n" +
@@ -4991,7 +5019,10 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x0emaster_address\x18\x06 \x01(\tR\rmasterAddress\x12\x1f\n" +
 	"\vmaster_port\x18\a \x01(\rR\n" +
 	"masterPort\x12\x19\n" +
-	"\bpmi_port\x18\b \x01(\rR\apmiPort\x121\n" +
+	"\bpmi_port\x18\b \x01(\rR\apmiPort\x12\x1b\n" +
+	"\tpmi_width\x18\x1e \x01(\rR\bpmiWidth\x12\x1d\n" +
+	"\n" +
+	"pmi_parent\x18\x1f \x01(\tR\tpmiParent\x121\n" +
 	"\x15folded_tasks_per_node\x18\t \x01(\tR\x12foldedTasksPerNode\"\x96\x01\n" +
 	"\x10DesiredComponent\x12\x1b\n" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
