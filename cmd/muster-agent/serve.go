@@ -197,9 +197,7 @@ func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identi
 	}
 	h := host{agent}
 	guard := &rpc.Guard{Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: agent.Settings, Log: log}
-	relays := client.OpenRelays(identity.AnonymousTLS(rpc.RoleNode, ""))
-	defer relays.Close()
-	api := serve.Handler(hostWithOperators{h, relays, calls}, guard, log)
+	api := serve.Handler(hostWithOperators{h, calls}, guard, log)
 	if observer != nil {
 		api = observer.Serve(api, guard)
 	}

@@ -1,6 +1,6 @@
 module github.com/muster-hpc/muster/ops/deploy/tools
 
-go 1.27.0
+go 1.26.4
 
 tool github.com/goreleaser/nfpm/v2/cmd/nfpm
 
