@@ -45,7 +45,7 @@ jobs:
             --volume "$RUNNER_TEMP/micromamba-bin/micromamba:/usr/local/bin/micromamba:ro" \
             --volume "$RUNNER_TEMP/muster:/root/.cache/muster" \
             --volume "$GITHUB_WORKSPACE:/checkout:ro" \
-            golang:1.26-bookworm bash -c 'cp -r /checkout /muster && /muster/.ci/run $STAGES'
+            golang:1.27-bookworm bash -c 'cp -r /checkout /muster && /muster/.ci/run $STAGES'
       - uses: actions/upload-artifact@v6
         if: ${{ !cancelled() }}
         with:

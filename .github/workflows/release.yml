@@ -13,7 +13,7 @@ jobs:
 
   packages:
     runs-on: ubuntu-24.04
-    container: golang:1.26-bookworm # ops/deploy/glibc is written for Debian 12's C library.
+    container: golang:1.27-bookworm # ops/deploy/glibc is written for Debian 12's C library.
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5

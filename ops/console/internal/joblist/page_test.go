@@ -89,9 +89,9 @@ func busyCluster() *queryv1.SearchJobsResponse {
 func TestTheAddressBecomesTheRequest(t *testing.T) {
 	clock := ui.Clock{Now: time.Unix(1_800_000_030, 0), Zone: time.FixedZone("east", 3600)}
 	for query, want := range map[string]string{
-		"name=&user=":                              `filter {states: [1, 2, 3]} descending: true`,
-		"state=pending&reason=qos_limit&page=3":    `filter {states: 1 reasons: WAIT_REASON_QOS_LIMIT} sort: JOB_SORT_KEY_PRIORITY descending: true offset: 100`,
-		"array=17":                                 `filter {array_job_id: 17}`,
+		"name=&user=":                           `filter {states: [1, 2, 3]} descending: true`,
+		"state=pending&reason=qos_limit&page=3": `filter {states: 1 reasons: WAIT_REASON_QOS_LIMIT} sort: JOB_SORT_KEY_PRIORITY descending: true offset: 100`,
+		"array=17":                              `filter {array_job_id: 17}`,
 		"state=timeout&sort=name&before=90&mine=1": `filter {states: JOB_STATE_TIMEOUT mine: true} sort: JOB_SORT_KEY_NAME history_before: 90`,
 		"state=all&sort=id&user=ann,+bob&account=a&partition=p&node=n1&reservation=r&name=+x+y": `filter {users: ["ann", "bob"] accounts: "a" with_subaccounts: true
 			partitions: "p" node: "n1" reservation: "r" name_contains: "x y"}`,
