@@ -684,6 +684,15 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.Settings.tree_width":    StepTrees,
 	"muster.api.v1.PreparedNode.pmi_width": StepTrees,
 
+	"muster.log.v1.Place.group_of_node":         PackedLaunches,
+	"muster.log.v1.StartAttempt.packed":         PackedLaunches,
+	"muster.log.v1.StartStep.packed":            PackedLaunches,
+	"muster.log.v1.PackedPorts.nodes":           PackedLaunches,
+	"muster.log.v1.PackedPorts.alive_ports":     PackedLaunches,
+	"muster.log.v1.PackedPorts.pmi_ports":       PackedLaunches,
+	"muster.log.v1.AdoptAttempt.omits_prepared": PackedLaunches,
+	"muster.log.v1.AdoptAttempt.group_of_node":  PackedLaunches,
+
 	"muster.api.v1.ProgressSample.loss_femtos": TrueFigures,
 	"muster.api.v1.LossRange.lowest_femtos":    TrueFigures,
 	"muster.api.v1.LossRange.highest_femtos":   TrueFigures,

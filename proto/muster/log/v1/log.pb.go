@@ -2205,7 +2205,9 @@ type Place struct {
 	// Running jobs of whose CPUs it takes some: they are suspended until it gives them back.
 	Suspends []uint32 `protobuf:"varint,11,rep,packed,name=suspends,proto3" json:"suspends,omitempty"`
 	// Time limit of the attempt in seconds, from JobSpec.time_min_s up to the job's own limit; 0 means the job's own. Feature level 8.
-	TimeLimitS    uint32 `protobuf:"varint,340,opt,name=time_limit_s,json=timeLimitS,proto3" json:"time_limit_s,omitempty"`
+	TimeLimitS uint32 `protobuf:"varint,340,opt,name=time_limit_s,json=timeLimitS,proto3" json:"time_limit_s,omitempty"`
+	// If set, placement has one group for each distinct share, and this is the group of each node in rank order (feature level 13).
+	GroupOfNode   []uint32 `protobuf:"varint,12,rep,packed,name=group_of_node,json=groupOfNode,proto3" json:"group_of_node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2324,6 +2326,78 @@ func (x *Place) GetTimeLimitS() uint32 {
 	return 0
 }
 
+func (x *Place) GetGroupOfNode() []uint32 {
+	if x != nil {
+		return x.GroupOfNode
+	}
+	return nil
+}
+
+// PackedPorts has the ports of a wide start, by the nodes' rank order. Zeros at the end of a list are left out. The start's list of
+// prepared nodes then has only the first node, and those with a rendezvous port or another address than their record's.
+type PackedPorts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of prepared nodes.
+	Nodes uint32 `protobuf:"varint,1,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// PreparedNode.alive_port.
+	AlivePorts []uint32 `protobuf:"varint,2,rep,packed,name=alive_ports,json=alivePorts,proto3" json:"alive_ports,omitempty"`
+	// PreparedNode.pmi_port.
+	PmiPorts      []uint32 `protobuf:"varint,3,rep,packed,name=pmi_ports,json=pmiPorts,proto3" json:"pmi_ports,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PackedPorts) Reset() {
+	*x = PackedPorts{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PackedPorts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PackedPorts) ProtoMessage() {}
+
+func (x *PackedPorts) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PackedPorts.ProtoReflect.Descriptor instead.
+func (*PackedPorts) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *PackedPorts) GetNodes() uint32 {
+	if x != nil {
+		return x.Nodes
+	}
+	return 0
+}
+
+func (x *PackedPorts) GetAlivePorts() []uint32 {
+	if x != nil {
+		return x.AlivePorts
+	}
+	return nil
+}
+
+func (x *PackedPorts) GetPmiPorts() []uint32 {
+	if x != nil {
+		return x.PmiPorts
+	}
+	return nil
+}
+
 // StartAttempt starts a prepared attempt everywhere, with step 0 or the batch step.
 type StartAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2338,14 +2412,16 @@ type StartAttempt struct {
 	// Where the first node found the job's directories.
 	Storage *v1.JobStorage `protobuf:"bytes,5,opt,name=storage,proto3" json:"storage,omitempty"`
 	// The newest local checkpoint of which every node holds its part; unset if none. Feature level 9.
-	LocalResume   *v1.ResumePoint `protobuf:"bytes,6,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
+	LocalResume *v1.ResumePoint `protobuf:"bytes,6,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
+	// Stands in for most of prepared (feature level 13).
+	Packed        *PackedPorts `protobuf:"bytes,7,opt,name=packed,proto3" json:"packed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StartAttempt) Reset() {
 	*x = StartAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	mi := &file_muster_log_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2357,7 +2433,7 @@ func (x *StartAttempt) String() string {
 func (*StartAttempt) ProtoMessage() {}
 
 func (x *StartAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	mi := &file_muster_log_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2370,7 +2446,7 @@ func (x *StartAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAttempt.ProtoReflect.Descriptor instead.
 func (*StartAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StartAttempt) GetJobId() uint32 {
@@ -2415,6 +2491,13 @@ func (x *StartAttempt) GetLocalResume() *v1.ResumePoint {
 	return nil
 }
 
+func (x *StartAttempt) GetPacked() *PackedPorts {
+	if x != nil {
+		return x.Packed
+	}
+	return nil
+}
+
 // ResumeCheck is what the first node of an attempt found when it looked at the checkpoints again, newest first.
 type ResumeCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2432,7 +2515,7 @@ type ResumeCheck struct {
 
 func (x *ResumeCheck) Reset() {
 	*x = ResumeCheck{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[16]
+	mi := &file_muster_log_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2527,7 @@ func (x *ResumeCheck) String() string {
 func (*ResumeCheck) ProtoMessage() {}
 
 func (x *ResumeCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[16]
+	mi := &file_muster_log_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2540,7 @@ func (x *ResumeCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeCheck.ProtoReflect.Descriptor instead.
 func (*ResumeCheck) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ResumeCheck) GetPath() string {
@@ -2513,7 +2596,7 @@ type EndAttempt struct {
 
 func (x *EndAttempt) Reset() {
 	*x = EndAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[17]
+	mi := &file_muster_log_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2525,7 +2608,7 @@ func (x *EndAttempt) String() string {
 func (*EndAttempt) ProtoMessage() {}
 
 func (x *EndAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[17]
+	mi := &file_muster_log_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2538,7 +2621,7 @@ func (x *EndAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndAttempt.ProtoReflect.Descriptor instead.
 func (*EndAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EndAttempt) GetJobId() uint32 {
@@ -2616,7 +2699,7 @@ type CreateStep struct {
 
 func (x *CreateStep) Reset() {
 	*x = CreateStep{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[18]
+	mi := &file_muster_log_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2628,7 +2711,7 @@ func (x *CreateStep) String() string {
 func (*CreateStep) ProtoMessage() {}
 
 func (x *CreateStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[18]
+	mi := &file_muster_log_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2641,7 +2724,7 @@ func (x *CreateStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStep.ProtoReflect.Descriptor instead.
 func (*CreateStep) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CreateStep) GetJobId() uint32 {
@@ -2689,14 +2772,16 @@ type StartStep struct {
 	// Fence of its attempt.
 	Fence *v1.Fence `protobuf:"bytes,3,opt,name=fence,proto3" json:"fence,omitempty"`
 	// What the nodes reported.
-	Prepared      []*v1.PreparedNode `protobuf:"bytes,4,rep,name=prepared,proto3" json:"prepared,omitempty"`
+	Prepared []*v1.PreparedNode `protobuf:"bytes,4,rep,name=prepared,proto3" json:"prepared,omitempty"`
+	// Stands in for most of prepared (feature level 13).
+	Packed        *PackedPorts `protobuf:"bytes,5,opt,name=packed,proto3" json:"packed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StartStep) Reset() {
 	*x = StartStep{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[19]
+	mi := &file_muster_log_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2708,7 +2793,7 @@ func (x *StartStep) String() string {
 func (*StartStep) ProtoMessage() {}
 
 func (x *StartStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[19]
+	mi := &file_muster_log_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2721,7 +2806,7 @@ func (x *StartStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartStep.ProtoReflect.Descriptor instead.
 func (*StartStep) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StartStep) GetJobId() uint32 {
@@ -2752,6 +2837,13 @@ func (x *StartStep) GetPrepared() []*v1.PreparedNode {
 	return nil
 }
 
+func (x *StartStep) GetPacked() *PackedPorts {
+	if x != nil {
+		return x.Packed
+	}
+	return nil
+}
+
 // EndStep ends a step for a reason that the leader found.
 type EndStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2773,7 +2865,7 @@ type EndStep struct {
 
 func (x *EndStep) Reset() {
 	*x = EndStep{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[20]
+	mi := &file_muster_log_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2785,7 +2877,7 @@ func (x *EndStep) String() string {
 func (*EndStep) ProtoMessage() {}
 
 func (x *EndStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[20]
+	mi := &file_muster_log_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2798,7 +2890,7 @@ func (x *EndStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndStep.ProtoReflect.Descriptor instead.
 func (*EndStep) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EndStep) GetJobId() uint32 {
@@ -2881,7 +2973,7 @@ type TaskReport struct {
 
 func (x *TaskReport) Reset() {
 	*x = TaskReport{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[21]
+	mi := &file_muster_log_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2893,7 +2985,7 @@ func (x *TaskReport) String() string {
 func (*TaskReport) ProtoMessage() {}
 
 func (x *TaskReport) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[21]
+	mi := &file_muster_log_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2906,7 +2998,7 @@ func (x *TaskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskReport.ProtoReflect.Descriptor instead.
 func (*TaskReport) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TaskReport) GetJournalId() uint64 {
@@ -3245,7 +3337,7 @@ type CheckpointSeen struct {
 
 func (x *CheckpointSeen) Reset() {
 	*x = CheckpointSeen{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[22]
+	mi := &file_muster_log_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3257,7 +3349,7 @@ func (x *CheckpointSeen) String() string {
 func (*CheckpointSeen) ProtoMessage() {}
 
 func (x *CheckpointSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[22]
+	mi := &file_muster_log_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3270,7 +3362,7 @@ func (x *CheckpointSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointSeen.ProtoReflect.Descriptor instead.
 func (*CheckpointSeen) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CheckpointSeen) GetCheckpoint() *v1.Checkpoint {
@@ -3312,7 +3404,7 @@ type Hung struct {
 
 func (x *Hung) Reset() {
 	*x = Hung{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[23]
+	mi := &file_muster_log_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3324,7 +3416,7 @@ func (x *Hung) String() string {
 func (*Hung) ProtoMessage() {}
 
 func (x *Hung) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[23]
+	mi := &file_muster_log_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3337,7 +3429,7 @@ func (x *Hung) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hung.ProtoReflect.Descriptor instead.
 func (*Hung) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Hung) GetSilentS() uint32 {
@@ -3398,7 +3490,7 @@ type Progressed struct {
 
 func (x *Progressed) Reset() {
 	*x = Progressed{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[24]
+	mi := &file_muster_log_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3410,7 +3502,7 @@ func (x *Progressed) String() string {
 func (*Progressed) ProtoMessage() {}
 
 func (x *Progressed) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[24]
+	mi := &file_muster_log_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3423,7 +3515,7 @@ func (x *Progressed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progressed.ProtoReflect.Descriptor instead.
 func (*Progressed) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Progressed) GetStep() uint64 {
@@ -3535,7 +3627,7 @@ type StepEnded struct {
 
 func (x *StepEnded) Reset() {
 	*x = StepEnded{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[25]
+	mi := &file_muster_log_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3547,7 +3639,7 @@ func (x *StepEnded) String() string {
 func (*StepEnded) ProtoMessage() {}
 
 func (x *StepEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[25]
+	mi := &file_muster_log_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +3652,7 @@ func (x *StepEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepEnded.ProtoReflect.Descriptor instead.
 func (*StepEnded) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StepEnded) GetStepId() uint32 {
@@ -3679,7 +3771,7 @@ type AttemptReaped struct {
 
 func (x *AttemptReaped) Reset() {
 	*x = AttemptReaped{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[26]
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3691,7 +3783,7 @@ func (x *AttemptReaped) String() string {
 func (*AttemptReaped) ProtoMessage() {}
 
 func (x *AttemptReaped) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[26]
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3704,7 +3796,7 @@ func (x *AttemptReaped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptReaped.ProtoReflect.Descriptor instead.
 func (*AttemptReaped) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AttemptReaped) GetGpuUsage() *v1.GpuUsage {
@@ -3739,7 +3831,7 @@ type HangInspected struct {
 
 func (x *HangInspected) Reset() {
 	*x = HangInspected{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3751,7 +3843,7 @@ func (x *HangInspected) String() string {
 func (*HangInspected) ProtoMessage() {}
 
 func (x *HangInspected) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3764,7 +3856,7 @@ func (x *HangInspected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangInspected.ProtoReflect.Descriptor instead.
 func (*HangInspected) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HangInspected) GetNumber() uint32 {
@@ -3836,7 +3928,7 @@ type ReviewRepair struct {
 
 func (x *ReviewRepair) Reset() {
 	*x = ReviewRepair{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3848,7 +3940,7 @@ func (x *ReviewRepair) String() string {
 func (*ReviewRepair) ProtoMessage() {}
 
 func (x *ReviewRepair) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3861,7 +3953,7 @@ func (x *ReviewRepair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRepair.ProtoReflect.Descriptor instead.
 func (*ReviewRepair) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReviewRepair) GetNode() uint32 {
@@ -3895,7 +3987,7 @@ type PrepareFailed struct {
 
 func (x *PrepareFailed) Reset() {
 	*x = PrepareFailed{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3907,7 +3999,7 @@ func (x *PrepareFailed) String() string {
 func (*PrepareFailed) ProtoMessage() {}
 
 func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3920,7 +4012,7 @@ func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFailed.ProtoReflect.Descriptor instead.
 func (*PrepareFailed) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PrepareFailed) GetStepId() uint32 {
@@ -3968,7 +4060,7 @@ type ReportTasks struct {
 
 func (x *ReportTasks) Reset() {
 	*x = ReportTasks{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3980,7 +4072,7 @@ func (x *ReportTasks) String() string {
 func (*ReportTasks) ProtoMessage() {}
 
 func (x *ReportTasks) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3993,7 +4085,7 @@ func (x *ReportTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasks.ProtoReflect.Descriptor instead.
 func (*ReportTasks) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReportTasks) GetNode() uint32 {
@@ -4045,7 +4137,7 @@ type ReportHealth struct {
 
 func (x *ReportHealth) Reset() {
 	*x = ReportHealth{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4057,7 +4149,7 @@ func (x *ReportHealth) String() string {
 func (*ReportHealth) ProtoMessage() {}
 
 func (x *ReportHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4070,7 +4162,7 @@ func (x *ReportHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHealth.ProtoReflect.Descriptor instead.
 func (*ReportHealth) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReportHealth) GetNode() uint32 {
@@ -4138,7 +4230,7 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4150,7 +4242,7 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4163,7 +4255,7 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JoinNode) GetSpec() *v1.NodeSpec {
@@ -4232,7 +4324,7 @@ type LoseNode struct {
 
 func (x *LoseNode) Reset() {
 	*x = LoseNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4244,7 +4336,7 @@ func (x *LoseNode) String() string {
 func (*LoseNode) ProtoMessage() {}
 
 func (x *LoseNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4257,7 +4349,7 @@ func (x *LoseNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseNode.ProtoReflect.Descriptor instead.
 func (*LoseNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LoseNode) GetNode() uint32 {
@@ -4308,7 +4400,7 @@ type FenceNode struct {
 
 func (x *FenceNode) Reset() {
 	*x = FenceNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4320,7 +4412,7 @@ func (x *FenceNode) String() string {
 func (*FenceNode) ProtoMessage() {}
 
 func (x *FenceNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4333,7 +4425,7 @@ func (x *FenceNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceNode.ProtoReflect.Descriptor instead.
 func (*FenceNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FenceNode) GetNode() uint32 {
@@ -4386,7 +4478,7 @@ type SuspectNode struct {
 
 func (x *SuspectNode) Reset() {
 	*x = SuspectNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4398,7 +4490,7 @@ func (x *SuspectNode) String() string {
 func (*SuspectNode) ProtoMessage() {}
 
 func (x *SuspectNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4411,7 +4503,7 @@ func (x *SuspectNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SuspectNode.ProtoReflect.Descriptor instead.
 func (*SuspectNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SuspectNode) GetNode() uint32 {
@@ -4446,7 +4538,7 @@ type AssignWitnesses struct {
 
 func (x *AssignWitnesses) Reset() {
 	*x = AssignWitnesses{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4458,7 +4550,7 @@ func (x *AssignWitnesses) String() string {
 func (*AssignWitnesses) ProtoMessage() {}
 
 func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4471,7 +4563,7 @@ func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignWitnesses.ProtoReflect.Descriptor instead.
 func (*AssignWitnesses) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AssignWitnesses) GetChanges() []*WitnessChange {
@@ -4496,7 +4588,7 @@ type WitnessChange struct {
 
 func (x *WitnessChange) Reset() {
 	*x = WitnessChange{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4508,7 +4600,7 @@ func (x *WitnessChange) String() string {
 func (*WitnessChange) ProtoMessage() {}
 
 func (x *WitnessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4521,7 +4613,7 @@ func (x *WitnessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WitnessChange.ProtoReflect.Descriptor instead.
 func (*WitnessChange) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WitnessChange) GetNode() uint32 {
@@ -4558,7 +4650,7 @@ type Outage struct {
 
 func (x *Outage) Reset() {
 	*x = Outage{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4570,7 +4662,7 @@ func (x *Outage) String() string {
 func (*Outage) ProtoMessage() {}
 
 func (x *Outage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4583,7 +4675,7 @@ func (x *Outage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outage.ProtoReflect.Descriptor instead.
 func (*Outage) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Outage) GetStartTime() *timestamppb.Timestamp {
@@ -4613,7 +4705,7 @@ type CommitCheckpoint struct {
 
 func (x *CommitCheckpoint) Reset() {
 	*x = CommitCheckpoint{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4625,7 +4717,7 @@ func (x *CommitCheckpoint) String() string {
 func (*CommitCheckpoint) ProtoMessage() {}
 
 func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4638,7 +4730,7 @@ func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpoint.ProtoReflect.Descriptor instead.
 func (*CommitCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CommitCheckpoint) GetCheckpoint() *v1.Checkpoint {
@@ -4666,7 +4758,7 @@ type UpdateCheckpoint struct {
 
 func (x *UpdateCheckpoint) Reset() {
 	*x = UpdateCheckpoint{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4678,7 +4770,7 @@ func (x *UpdateCheckpoint) String() string {
 func (*UpdateCheckpoint) ProtoMessage() {}
 
 func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4691,7 +4783,7 @@ func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpoint.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *UpdateCheckpoint) GetRequest() *v1.UpdateCheckpointRequest {
@@ -4714,7 +4806,7 @@ type ReleaseNodes struct {
 
 func (x *ReleaseNodes) Reset() {
 	*x = ReleaseNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4726,7 +4818,7 @@ func (x *ReleaseNodes) String() string {
 func (*ReleaseNodes) ProtoMessage() {}
 
 func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4739,7 +4831,7 @@ func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseNodes.ProtoReflect.Descriptor instead.
 func (*ReleaseNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReleaseNodes) GetJobId() uint32 {
@@ -4781,7 +4873,7 @@ type NoticeAttempt struct {
 
 func (x *NoticeAttempt) Reset() {
 	*x = NoticeAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4793,7 +4885,7 @@ func (x *NoticeAttempt) String() string {
 func (*NoticeAttempt) ProtoMessage() {}
 
 func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4806,7 +4898,7 @@ func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeAttempt.ProtoReflect.Descriptor instead.
 func (*NoticeAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *NoticeAttempt) GetJobId() uint32 {
@@ -4876,7 +4968,7 @@ type UpdateNodes struct {
 
 func (x *UpdateNodes) Reset() {
 	*x = UpdateNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4888,7 +4980,7 @@ func (x *UpdateNodes) String() string {
 func (*UpdateNodes) ProtoMessage() {}
 
 func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4901,7 +4993,7 @@ func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodes.ProtoReflect.Descriptor instead.
 func (*UpdateNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UpdateNodes) GetRequest() *v1.UpdateNodesRequest {
@@ -4930,7 +5022,7 @@ type AdministerNodes struct {
 
 func (x *AdministerNodes) Reset() {
 	*x = AdministerNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4942,7 +5034,7 @@ func (x *AdministerNodes) String() string {
 func (*AdministerNodes) ProtoMessage() {}
 
 func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4955,7 +5047,7 @@ func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdministerNodes.ProtoReflect.Descriptor instead.
 func (*AdministerNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AdministerNodes) GetRequest() isAdministerNodes_Request {
@@ -5068,7 +5160,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5080,7 +5172,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5093,7 +5185,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Configure) GetConfiguration() *v1.Configuration {
@@ -5142,7 +5234,7 @@ type PutBlob struct {
 
 func (x *PutBlob) Reset() {
 	*x = PutBlob{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5154,7 +5246,7 @@ func (x *PutBlob) String() string {
 func (*PutBlob) ProtoMessage() {}
 
 func (x *PutBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5167,7 +5259,7 @@ func (x *PutBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlob.ProtoReflect.Descriptor instead.
 func (*PutBlob) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PutBlob) GetPiece() *v1.PutBlobRequest {
@@ -5190,7 +5282,7 @@ type AnnounceMember struct {
 
 func (x *AnnounceMember) Reset() {
 	*x = AnnounceMember{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5202,7 +5294,7 @@ func (x *AnnounceMember) String() string {
 func (*AnnounceMember) ProtoMessage() {}
 
 func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +5307,7 @@ func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceMember.ProtoReflect.Descriptor instead.
 func (*AnnounceMember) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AnnounceMember) GetMember() *v1.Member {
@@ -5243,7 +5335,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5255,7 +5347,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5268,7 +5360,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -5293,7 +5385,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5305,7 +5397,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5318,7 +5410,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Tick) GetMarkDigest() bool {
@@ -5355,7 +5447,7 @@ type ExplainJobs struct {
 
 func (x *ExplainJobs) Reset() {
 	*x = ExplainJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5367,7 +5459,7 @@ func (x *ExplainJobs) String() string {
 func (*ExplainJobs) ProtoMessage() {}
 
 func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5380,7 +5472,7 @@ func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainJobs.ProtoReflect.Descriptor instead.
 func (*ExplainJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ExplainJobs) GetReasons() []*JobReason {
@@ -5414,7 +5506,7 @@ type StepProgress struct {
 
 func (x *StepProgress) Reset() {
 	*x = StepProgress{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5426,7 +5518,7 @@ func (x *StepProgress) String() string {
 func (*StepProgress) ProtoMessage() {}
 
 func (x *StepProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5439,7 +5531,7 @@ func (x *StepProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepProgress.ProtoReflect.Descriptor instead.
 func (*StepProgress) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *StepProgress) GetJobId() uint32 {
@@ -5487,7 +5579,7 @@ type JobReason struct {
 
 func (x *JobReason) Reset() {
 	*x = JobReason{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +5591,7 @@ func (x *JobReason) String() string {
 func (*JobReason) ProtoMessage() {}
 
 func (x *JobReason) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +5604,7 @@ func (x *JobReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReason.ProtoReflect.Descriptor instead.
 func (*JobReason) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *JobReason) GetJobId() uint32 {
@@ -5558,7 +5650,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5570,7 +5662,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5583,7 +5675,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Prune) GetJobIds() []uint32 {
@@ -5618,7 +5710,7 @@ type ChangeAccounts struct {
 
 func (x *ChangeAccounts) Reset() {
 	*x = ChangeAccounts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5630,7 +5722,7 @@ func (x *ChangeAccounts) String() string {
 func (*ChangeAccounts) ProtoMessage() {}
 
 func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5643,7 +5735,7 @@ func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccounts.ProtoReflect.Descriptor instead.
 func (*ChangeAccounts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ChangeAccounts) GetRequest() *v1.ChangeAccountsRequest {
@@ -5668,7 +5760,7 @@ type ChangeReservation struct {
 
 func (x *ChangeReservation) Reset() {
 	*x = ChangeReservation{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5680,7 +5772,7 @@ func (x *ChangeReservation) String() string {
 func (*ChangeReservation) ProtoMessage() {}
 
 func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5693,7 +5785,7 @@ func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservation.ProtoReflect.Descriptor instead.
 func (*ChangeReservation) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ChangeReservation) GetRequest() *v1.ChangeReservationRequest {
@@ -5730,7 +5822,7 @@ type UserGroups struct {
 
 func (x *UserGroups) Reset() {
 	*x = UserGroups{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5742,7 +5834,7 @@ func (x *UserGroups) String() string {
 func (*UserGroups) ProtoMessage() {}
 
 func (x *UserGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5755,7 +5847,7 @@ func (x *UserGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserGroups.ProtoReflect.Descriptor instead.
 func (*UserGroups) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *UserGroups) GetUser() string {
@@ -5789,7 +5881,7 @@ type PublishOutputs struct {
 
 func (x *PublishOutputs) Reset() {
 	*x = PublishOutputs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5801,7 +5893,7 @@ func (x *PublishOutputs) String() string {
 func (*PublishOutputs) ProtoMessage() {}
 
 func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5814,7 +5906,7 @@ func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputs.ProtoReflect.Descriptor instead.
 func (*PublishOutputs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PublishOutputs) GetJobId() uint32 {
@@ -5861,7 +5953,7 @@ type ChangeJoinToken struct {
 
 func (x *ChangeJoinToken) Reset() {
 	*x = ChangeJoinToken{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5873,7 +5965,7 @@ func (x *ChangeJoinToken) String() string {
 func (*ChangeJoinToken) ProtoMessage() {}
 
 func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5886,7 +5978,7 @@ func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJoinToken.ProtoReflect.Descriptor instead.
 func (*ChangeJoinToken) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ChangeJoinToken) GetChange() isChangeJoinToken_Change {
@@ -5945,7 +6037,7 @@ type RegisterHost struct {
 
 func (x *RegisterHost) Reset() {
 	*x = RegisterHost{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5957,7 +6049,7 @@ func (x *RegisterHost) String() string {
 func (*RegisterHost) ProtoMessage() {}
 
 func (x *RegisterHost) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5970,7 +6062,7 @@ func (x *RegisterHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterHost.ProtoReflect.Descriptor instead.
 func (*RegisterHost) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RegisterHost) GetHost() *v1.Host {
@@ -5998,7 +6090,7 @@ type ChangeHosts struct {
 
 func (x *ChangeHosts) Reset() {
 	*x = ChangeHosts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6010,7 +6102,7 @@ func (x *ChangeHosts) String() string {
 func (*ChangeHosts) ProtoMessage() {}
 
 func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6023,7 +6115,7 @@ func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeHosts.ProtoReflect.Descriptor instead.
 func (*ChangeHosts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ChangeHosts) GetRequest() *v1.ChangeHostsRequest {
@@ -6080,7 +6172,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6092,7 +6184,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6105,7 +6197,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Entry) GetKey() string {
@@ -6617,7 +6709,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6629,7 +6721,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6642,7 +6734,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -6703,7 +6795,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6715,7 +6807,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6728,7 +6820,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *BlobRecord) GetSha256() string {
@@ -6793,7 +6885,7 @@ type FormerLease struct {
 
 func (x *FormerLease) Reset() {
 	*x = FormerLease{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6805,7 +6897,7 @@ func (x *FormerLease) String() string {
 func (*FormerLease) ProtoMessage() {}
 
 func (x *FormerLease) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6818,7 +6910,7 @@ func (x *FormerLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerLease.ProtoReflect.Descriptor instead.
 func (*FormerLease) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *FormerLease) GetDeadlineMs() uint64 {
@@ -6874,7 +6966,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6886,7 +6978,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6899,7 +6991,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Cluster) GetClusterId() string {
@@ -7034,7 +7126,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7046,7 +7138,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7059,7 +7151,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Record) GetItem() isRecord_Item {
@@ -7297,7 +7389,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7309,7 +7401,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7322,7 +7414,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Ledger) GetJobId() uint32 {
@@ -7361,7 +7453,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7373,7 +7465,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7386,7 +7478,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Tombstone) GetKind() string {
@@ -7427,7 +7519,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[69]
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7439,7 +7531,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[69]
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7452,7 +7544,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -7494,7 +7586,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[70]
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7506,7 +7598,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[70]
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7519,7 +7611,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -7544,7 +7636,7 @@ type ReviewRun struct {
 
 func (x *ReviewRun) Reset() {
 	*x = ReviewRun{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+	mi := &file_muster_log_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7556,7 +7648,7 @@ func (x *ReviewRun) String() string {
 func (*ReviewRun) ProtoMessage() {}
 
 func (x *ReviewRun) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+	mi := &file_muster_log_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7569,7 +7661,7 @@ func (x *ReviewRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRun.ProtoReflect.Descriptor instead.
 func (*ReviewRun) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReviewRun) GetJobId() uint32 {
@@ -7608,7 +7700,7 @@ type ReviewAttempt struct {
 
 func (x *ReviewAttempt) Reset() {
 	*x = ReviewAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[72]
+	mi := &file_muster_log_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7620,7 +7712,7 @@ func (x *ReviewAttempt) String() string {
 func (*ReviewAttempt) ProtoMessage() {}
 
 func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[72]
+	mi := &file_muster_log_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7633,7 +7725,7 @@ func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewAttempt.ProtoReflect.Descriptor instead.
 func (*ReviewAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReviewAttempt) GetJobId() uint32 {
@@ -7836,7 +7928,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"UpdateJobs\x129\n" +
 	"\arequest\x18\x01 \x01(\v2\x1f.muster.api.v1.UpdateJobRequestR\arequest\x122\n" +
-	"\bhook_saw\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\ahookSaw\"\xbe\x03\n" +
+	"\bhook_saw\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\ahookSaw\"\xe2\x03\n" +
 	"\x05Place\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12)\n" +
@@ -7854,15 +7946,22 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	" \x01(\tR\vreservation\x12\x1a\n" +
 	"\bsuspends\x18\v \x03(\rR\bsuspends\x12!\n" +
 	"\ftime_limit_s\x18\xd4\x02 \x01(\rR\n" +
-	"timeLimitSB\x0e\n" +
-	"\f_array_index\"\xb2\x02\n" +
+	"timeLimitS\x12\"\n" +
+	"\rgroup_of_node\x18\f \x03(\rR\vgroupOfNodeB\x0e\n" +
+	"\f_array_index\"a\n" +
+	"\vPackedPorts\x12\x14\n" +
+	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12\x1f\n" +
+	"\valive_ports\x18\x02 \x03(\rR\n" +
+	"alivePorts\x12\x1b\n" +
+	"\tpmi_ports\x18\x03 \x03(\rR\bpmiPorts\"\xe6\x02\n" +
 	"\fStartAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x127\n" +
 	"\bprepared\x18\x03 \x03(\v2\x1b.muster.api.v1.PreparedNodeR\bprepared\x122\n" +
 	"\x06resume\x18\x04 \x01(\v2\x1a.muster.log.v1.ResumeCheckR\x06resume\x123\n" +
 	"\astorage\x18\x05 \x01(\v2\x19.muster.api.v1.JobStorageR\astorage\x12=\n" +
-	"\flocal_resume\x18\x06 \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\"t\n" +
+	"\flocal_resume\x18\x06 \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\x122\n" +
+	"\x06packed\x18\a \x01(\v2\x1a.muster.log.v1.PackedPortsR\x06packed\"t\n" +
 	"\vResumeCheck\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12#\n" +
 	"\rmanifest_hash\x18\x02 \x01(\tR\fmanifestHash\x12\x12\n" +
@@ -7886,12 +7985,13 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04spec\x18\x02 \x01(\v2\x17.muster.api.v1.StepSpecR\x04spec\x120\n" +
 	"\x05blobs\x18\x03 \x03(\v2\x1a.muster.log.v1.BlobContentR\x05blobs\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x122\n" +
-	"\x05trace\x18\xd2\x01 \x01(\v2\x1b.muster.api.v1.TraceContextR\x05trace\"\xa0\x01\n" +
+	"\x05trace\x18\xd2\x01 \x01(\v2\x1b.muster.api.v1.TraceContextR\x05trace\"\xd4\x01\n" +
 	"\tStartStep\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x17\n" +
 	"\astep_id\x18\x02 \x01(\rR\x06stepId\x12*\n" +
 	"\x05fence\x18\x03 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x127\n" +
-	"\bprepared\x18\x04 \x03(\v2\x1b.muster.api.v1.PreparedNodeR\bprepared\"\xd5\x01\n" +
+	"\bprepared\x18\x04 \x03(\v2\x1b.muster.api.v1.PreparedNodeR\bprepared\x122\n" +
+	"\x06packed\x18\x05 \x01(\v2\x1a.muster.log.v1.PackedPortsR\x06packed\"\xd5\x01\n" +
 	"\aEndStep\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x17\n" +
 	"\astep_id\x18\x02 \x01(\rR\x06stepId\x12*\n" +
@@ -8284,7 +8384,7 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -8301,424 +8401,427 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*CancelJobs)(nil),                  // 12: muster.log.v1.CancelJobs
 	(*UpdateJobs)(nil),                  // 13: muster.log.v1.UpdateJobs
 	(*Place)(nil),                       // 14: muster.log.v1.Place
-	(*StartAttempt)(nil),                // 15: muster.log.v1.StartAttempt
-	(*ResumeCheck)(nil),                 // 16: muster.log.v1.ResumeCheck
-	(*EndAttempt)(nil),                  // 17: muster.log.v1.EndAttempt
-	(*CreateStep)(nil),                  // 18: muster.log.v1.CreateStep
-	(*StartStep)(nil),                   // 19: muster.log.v1.StartStep
-	(*EndStep)(nil),                     // 20: muster.log.v1.EndStep
-	(*TaskReport)(nil),                  // 21: muster.log.v1.TaskReport
-	(*CheckpointSeen)(nil),              // 22: muster.log.v1.CheckpointSeen
-	(*Hung)(nil),                        // 23: muster.log.v1.Hung
-	(*Progressed)(nil),                  // 24: muster.log.v1.Progressed
-	(*StepEnded)(nil),                   // 25: muster.log.v1.StepEnded
-	(*AttemptReaped)(nil),               // 26: muster.log.v1.AttemptReaped
-	(*HangInspected)(nil),               // 27: muster.log.v1.HangInspected
-	(*ReviewRepair)(nil),                // 28: muster.log.v1.ReviewRepair
-	(*PrepareFailed)(nil),               // 29: muster.log.v1.PrepareFailed
-	(*ReportTasks)(nil),                 // 30: muster.log.v1.ReportTasks
-	(*ReportHealth)(nil),                // 31: muster.log.v1.ReportHealth
-	(*JoinNode)(nil),                    // 32: muster.log.v1.JoinNode
-	(*LoseNode)(nil),                    // 33: muster.log.v1.LoseNode
-	(*FenceNode)(nil),                   // 34: muster.log.v1.FenceNode
-	(*SuspectNode)(nil),                 // 35: muster.log.v1.SuspectNode
-	(*AssignWitnesses)(nil),             // 36: muster.log.v1.AssignWitnesses
-	(*WitnessChange)(nil),               // 37: muster.log.v1.WitnessChange
-	(*Outage)(nil),                      // 38: muster.log.v1.Outage
-	(*CommitCheckpoint)(nil),            // 39: muster.log.v1.CommitCheckpoint
-	(*UpdateCheckpoint)(nil),            // 40: muster.log.v1.UpdateCheckpoint
-	(*ReleaseNodes)(nil),                // 41: muster.log.v1.ReleaseNodes
-	(*NoticeAttempt)(nil),               // 42: muster.log.v1.NoticeAttempt
-	(*UpdateNodes)(nil),                 // 43: muster.log.v1.UpdateNodes
-	(*AdministerNodes)(nil),             // 44: muster.log.v1.AdministerNodes
-	(*Configure)(nil),                   // 45: muster.log.v1.Configure
-	(*PutBlob)(nil),                     // 46: muster.log.v1.PutBlob
-	(*AnnounceMember)(nil),              // 47: muster.log.v1.AnnounceMember
-	(*RaiseLevel)(nil),                  // 48: muster.log.v1.RaiseLevel
-	(*Tick)(nil),                        // 49: muster.log.v1.Tick
-	(*ExplainJobs)(nil),                 // 50: muster.log.v1.ExplainJobs
-	(*StepProgress)(nil),                // 51: muster.log.v1.StepProgress
-	(*JobReason)(nil),                   // 52: muster.log.v1.JobReason
-	(*Prune)(nil),                       // 53: muster.log.v1.Prune
-	(*ChangeAccounts)(nil),              // 54: muster.log.v1.ChangeAccounts
-	(*ChangeReservation)(nil),           // 55: muster.log.v1.ChangeReservation
-	(*UserGroups)(nil),                  // 56: muster.log.v1.UserGroups
-	(*PublishOutputs)(nil),              // 57: muster.log.v1.PublishOutputs
-	(*ChangeJoinToken)(nil),             // 58: muster.log.v1.ChangeJoinToken
-	(*RegisterHost)(nil),                // 59: muster.log.v1.RegisterHost
-	(*ChangeHosts)(nil),                 // 60: muster.log.v1.ChangeHosts
-	(*Entry)(nil),                       // 61: muster.log.v1.Entry
-	(*RequestRecord)(nil),               // 62: muster.log.v1.RequestRecord
-	(*BlobRecord)(nil),                  // 63: muster.log.v1.BlobRecord
-	(*FormerLease)(nil),                 // 64: muster.log.v1.FormerLease
-	(*Cluster)(nil),                     // 65: muster.log.v1.Cluster
-	(*Record)(nil),                      // 66: muster.log.v1.Record
-	(*Ledger)(nil),                      // 67: muster.log.v1.Ledger
-	(*Tombstone)(nil),                   // 68: muster.log.v1.Tombstone
-	(*SnapshotHeader)(nil),              // 69: muster.log.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),             // 70: muster.log.v1.SnapshotTrailer
-	(*ReviewRun)(nil),                   // 71: muster.log.v1.ReviewRun
-	(*ReviewAttempt)(nil),               // 72: muster.log.v1.ReviewAttempt
-	(*timestamppb.Timestamp)(nil),       // 73: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 74: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 75: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 76: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 77: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 78: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 79: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 80: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 81: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 82: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 83: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 84: muster.log.v1.AcknowledgeWebhook
-	(*AnnounceAttention)(nil),           // 85: muster.log.v1.AnnounceAttention
-	(*RecordAudit)(nil),                 // 86: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 87: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 88: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 89: muster.api.v1.Fence
-	(*v1.Straggler)(nil),                // 90: muster.api.v1.Straggler
-	(*v1.Placement)(nil),                // 91: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 92: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 93: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 94: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 95: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 96: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 97: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 98: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 99: muster.log.v1.SubmissionKey
-	(*v1.ArrayElements)(nil),            // 100: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 101: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 102: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 103: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 104: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 105: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 106: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 107: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 108: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 109: muster.api.v1.InfrastructureFault
-	(*v1.BadOutput)(nil),                // 110: muster.api.v1.BadOutput
-	(*v1.PairAnswer)(nil),               // 111: muster.api.v1.PairAnswer
-	(*v1.AttemptWarning)(nil),           // 112: muster.api.v1.AttemptWarning
-	(*v1.Finding)(nil),                  // 113: muster.api.v1.Finding
-	(*v1.TrainingEnd)(nil),              // 114: muster.api.v1.TrainingEnd
-	(*v1.LossRange)(nil),                // 115: muster.api.v1.LossRange
-	(*v1.Checkpoint)(nil),               // 116: muster.api.v1.Checkpoint
-	(*v1.FiniteLoss)(nil),               // 117: muster.api.v1.FiniteLoss
-	(*v1.TaskExit)(nil),                 // 118: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 119: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 120: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 121: muster.api.v1.StorageFault
-	(*v1.ProgramError)(nil),             // 122: muster.api.v1.ProgramError
-	(v1.NoticeSight)(0),                 // 123: muster.api.v1.NoticeSight
-	(*v1.GpuUsage)(nil),                 // 124: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 125: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 126: muster.api.v1.Stack
-	(*v1.CollectiveLag)(nil),            // 127: muster.api.v1.CollectiveLag
-	(*v1.WorkSigns)(nil),                // 128: muster.api.v1.WorkSigns
-	(*v1.RepairResult)(nil),             // 129: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 130: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 131: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 132: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 133: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 134: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 135: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 136: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 137: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 138: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 139: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 140: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 141: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 142: muster.api.v1.ChangeAccountsRequest
-	(*v1.FollowedFile)(nil),             // 143: muster.api.v1.FollowedFile
-	(*v1.PutBlobRequest)(nil),           // 144: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 145: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 146: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 147: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 148: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 149: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 150: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 151: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 152: muster.api.v1.Account
-	(*v1.User)(nil),                     // 153: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 154: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 155: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 156: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 157: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 158: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 159: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 160: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 161: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 162: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 163: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 164: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 165: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 166: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 167: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 168: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 169: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 170: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 171: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 172: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 173: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 174: muster.api.v1.PoolStatus
-	(*MachineRecord)(nil),               // 175: muster.log.v1.MachineRecord
-	(*v1.ReservationUsage)(nil),         // 176: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 177: muster.api.v1.Incident
-	(*v1.NodeEvent)(nil),                // 178: muster.api.v1.NodeEvent
-	(*v1.Job)(nil),                      // 179: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 180: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 181: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 182: muster.api.v1.Node
+	(*PackedPorts)(nil),                 // 15: muster.log.v1.PackedPorts
+	(*StartAttempt)(nil),                // 16: muster.log.v1.StartAttempt
+	(*ResumeCheck)(nil),                 // 17: muster.log.v1.ResumeCheck
+	(*EndAttempt)(nil),                  // 18: muster.log.v1.EndAttempt
+	(*CreateStep)(nil),                  // 19: muster.log.v1.CreateStep
+	(*StartStep)(nil),                   // 20: muster.log.v1.StartStep
+	(*EndStep)(nil),                     // 21: muster.log.v1.EndStep
+	(*TaskReport)(nil),                  // 22: muster.log.v1.TaskReport
+	(*CheckpointSeen)(nil),              // 23: muster.log.v1.CheckpointSeen
+	(*Hung)(nil),                        // 24: muster.log.v1.Hung
+	(*Progressed)(nil),                  // 25: muster.log.v1.Progressed
+	(*StepEnded)(nil),                   // 26: muster.log.v1.StepEnded
+	(*AttemptReaped)(nil),               // 27: muster.log.v1.AttemptReaped
+	(*HangInspected)(nil),               // 28: muster.log.v1.HangInspected
+	(*ReviewRepair)(nil),                // 29: muster.log.v1.ReviewRepair
+	(*PrepareFailed)(nil),               // 30: muster.log.v1.PrepareFailed
+	(*ReportTasks)(nil),                 // 31: muster.log.v1.ReportTasks
+	(*ReportHealth)(nil),                // 32: muster.log.v1.ReportHealth
+	(*JoinNode)(nil),                    // 33: muster.log.v1.JoinNode
+	(*LoseNode)(nil),                    // 34: muster.log.v1.LoseNode
+	(*FenceNode)(nil),                   // 35: muster.log.v1.FenceNode
+	(*SuspectNode)(nil),                 // 36: muster.log.v1.SuspectNode
+	(*AssignWitnesses)(nil),             // 37: muster.log.v1.AssignWitnesses
+	(*WitnessChange)(nil),               // 38: muster.log.v1.WitnessChange
+	(*Outage)(nil),                      // 39: muster.log.v1.Outage
+	(*CommitCheckpoint)(nil),            // 40: muster.log.v1.CommitCheckpoint
+	(*UpdateCheckpoint)(nil),            // 41: muster.log.v1.UpdateCheckpoint
+	(*ReleaseNodes)(nil),                // 42: muster.log.v1.ReleaseNodes
+	(*NoticeAttempt)(nil),               // 43: muster.log.v1.NoticeAttempt
+	(*UpdateNodes)(nil),                 // 44: muster.log.v1.UpdateNodes
+	(*AdministerNodes)(nil),             // 45: muster.log.v1.AdministerNodes
+	(*Configure)(nil),                   // 46: muster.log.v1.Configure
+	(*PutBlob)(nil),                     // 47: muster.log.v1.PutBlob
+	(*AnnounceMember)(nil),              // 48: muster.log.v1.AnnounceMember
+	(*RaiseLevel)(nil),                  // 49: muster.log.v1.RaiseLevel
+	(*Tick)(nil),                        // 50: muster.log.v1.Tick
+	(*ExplainJobs)(nil),                 // 51: muster.log.v1.ExplainJobs
+	(*StepProgress)(nil),                // 52: muster.log.v1.StepProgress
+	(*JobReason)(nil),                   // 53: muster.log.v1.JobReason
+	(*Prune)(nil),                       // 54: muster.log.v1.Prune
+	(*ChangeAccounts)(nil),              // 55: muster.log.v1.ChangeAccounts
+	(*ChangeReservation)(nil),           // 56: muster.log.v1.ChangeReservation
+	(*UserGroups)(nil),                  // 57: muster.log.v1.UserGroups
+	(*PublishOutputs)(nil),              // 58: muster.log.v1.PublishOutputs
+	(*ChangeJoinToken)(nil),             // 59: muster.log.v1.ChangeJoinToken
+	(*RegisterHost)(nil),                // 60: muster.log.v1.RegisterHost
+	(*ChangeHosts)(nil),                 // 61: muster.log.v1.ChangeHosts
+	(*Entry)(nil),                       // 62: muster.log.v1.Entry
+	(*RequestRecord)(nil),               // 63: muster.log.v1.RequestRecord
+	(*BlobRecord)(nil),                  // 64: muster.log.v1.BlobRecord
+	(*FormerLease)(nil),                 // 65: muster.log.v1.FormerLease
+	(*Cluster)(nil),                     // 66: muster.log.v1.Cluster
+	(*Record)(nil),                      // 67: muster.log.v1.Record
+	(*Ledger)(nil),                      // 68: muster.log.v1.Ledger
+	(*Tombstone)(nil),                   // 69: muster.log.v1.Tombstone
+	(*SnapshotHeader)(nil),              // 70: muster.log.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),             // 71: muster.log.v1.SnapshotTrailer
+	(*ReviewRun)(nil),                   // 72: muster.log.v1.ReviewRun
+	(*ReviewAttempt)(nil),               // 73: muster.log.v1.ReviewAttempt
+	(*timestamppb.Timestamp)(nil),       // 74: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 75: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 76: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 77: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 78: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 79: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 80: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 81: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 82: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 83: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 84: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 85: muster.log.v1.AcknowledgeWebhook
+	(*AnnounceAttention)(nil),           // 86: muster.log.v1.AnnounceAttention
+	(*RecordAudit)(nil),                 // 87: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 88: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 89: muster.log.v1.ChangePower
+	(*v1.Fence)(nil),                    // 90: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 91: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 92: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 93: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 94: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 95: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 96: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 97: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 98: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 99: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 100: muster.log.v1.SubmissionKey
+	(*v1.ArrayElements)(nil),            // 101: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 102: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 103: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 104: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 105: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 106: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 107: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 108: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 109: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 110: muster.api.v1.InfrastructureFault
+	(*v1.BadOutput)(nil),                // 111: muster.api.v1.BadOutput
+	(*v1.PairAnswer)(nil),               // 112: muster.api.v1.PairAnswer
+	(*v1.AttemptWarning)(nil),           // 113: muster.api.v1.AttemptWarning
+	(*v1.Finding)(nil),                  // 114: muster.api.v1.Finding
+	(*v1.TrainingEnd)(nil),              // 115: muster.api.v1.TrainingEnd
+	(*v1.LossRange)(nil),                // 116: muster.api.v1.LossRange
+	(*v1.Checkpoint)(nil),               // 117: muster.api.v1.Checkpoint
+	(*v1.FiniteLoss)(nil),               // 118: muster.api.v1.FiniteLoss
+	(*v1.TaskExit)(nil),                 // 119: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 120: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 121: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 122: muster.api.v1.StorageFault
+	(*v1.ProgramError)(nil),             // 123: muster.api.v1.ProgramError
+	(v1.NoticeSight)(0),                 // 124: muster.api.v1.NoticeSight
+	(*v1.GpuUsage)(nil),                 // 125: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 126: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 127: muster.api.v1.Stack
+	(*v1.CollectiveLag)(nil),            // 128: muster.api.v1.CollectiveLag
+	(*v1.WorkSigns)(nil),                // 129: muster.api.v1.WorkSigns
+	(*v1.RepairResult)(nil),             // 130: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 131: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 132: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 133: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 134: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 135: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 136: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 137: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 138: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 139: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 140: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 141: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 142: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 143: muster.api.v1.ChangeAccountsRequest
+	(*v1.FollowedFile)(nil),             // 144: muster.api.v1.FollowedFile
+	(*v1.PutBlobRequest)(nil),           // 145: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 146: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 147: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 148: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 149: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 150: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 151: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 152: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 153: muster.api.v1.Account
+	(*v1.User)(nil),                     // 154: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 155: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 156: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 157: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 158: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 159: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 160: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 161: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 162: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 163: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 164: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 165: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 166: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 167: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 168: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 169: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 170: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 171: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 172: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 173: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 174: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 175: muster.api.v1.PoolStatus
+	(*MachineRecord)(nil),               // 176: muster.log.v1.MachineRecord
+	(*v1.ReservationUsage)(nil),         // 177: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 178: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 179: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 180: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 181: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 182: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 183: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	73,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	74,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	75,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	74,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	75,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	76,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
 	10,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
 	12,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
 	13,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
 	14,  // 7: muster.log.v1.Command.place:type_name -> muster.log.v1.Place
-	15,  // 8: muster.log.v1.Command.start_attempt:type_name -> muster.log.v1.StartAttempt
-	17,  // 9: muster.log.v1.Command.end_attempt:type_name -> muster.log.v1.EndAttempt
-	18,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
-	19,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
-	20,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
-	30,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
-	32,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
-	33,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
-	34,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
-	43,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
-	45,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
-	46,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
-	47,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
-	48,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
-	49,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
-	50,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
-	53,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
+	16,  // 8: muster.log.v1.Command.start_attempt:type_name -> muster.log.v1.StartAttempt
+	18,  // 9: muster.log.v1.Command.end_attempt:type_name -> muster.log.v1.EndAttempt
+	19,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
+	20,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
+	21,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
+	31,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
+	33,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
+	34,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
+	35,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
+	44,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
+	46,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
+	47,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
+	48,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
+	49,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
+	50,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
+	51,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
+	54,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
 	6,   // 25: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
-	31,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
-	35,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
-	39,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
-	40,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
-	41,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
-	42,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
-	54,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
-	55,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
-	57,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	76,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	77,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
-	44,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
-	58,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
-	59,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
-	60,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	78,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	79,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	80,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	81,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	82,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	83,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	84,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	85,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
-	86,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	87,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	88,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
-	36,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
+	32,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
+	36,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
+	40,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
+	41,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
+	42,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
+	43,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
+	55,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
+	56,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
+	58,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
+	77,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	78,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	45,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
+	59,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
+	60,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
+	61,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
+	79,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	80,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	81,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	82,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	83,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	84,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	85,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	86,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
+	87,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	88,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	89,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	37,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
 	4,   // 53: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
 	3,   // 54: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
 	2,   // 55: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
-	56,  // 56: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
-	72,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
-	28,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
-	71,  // 59: muster.log.v1.Command.review_run:type_name -> muster.log.v1.ReviewRun
-	89,  // 60: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
-	90,  // 61: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
-	89,  // 62: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
-	91,  // 63: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
-	89,  // 64: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	91,  // 65: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	92,  // 66: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	93,  // 67: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	94,  // 68: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	92,  // 69: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	95,  // 70: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	57,  // 56: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
+	73,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
+	29,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
+	72,  // 59: muster.log.v1.Command.review_run:type_name -> muster.log.v1.ReviewRun
+	90,  // 60: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	91,  // 61: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	90,  // 62: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	92,  // 63: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	90,  // 64: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	92,  // 65: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	93,  // 66: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	94,  // 67: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	95,  // 68: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	93,  // 69: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	96,  // 70: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
 	9,   // 71: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	73,  // 72: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	93,  // 73: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	74,  // 72: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	94,  // 73: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
 	7,   // 74: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	73,  // 75: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	74,  // 75: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
 	8,   // 76: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
 	8,   // 77: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	96,  // 78: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	97,  // 79: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	97,  // 78: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	98,  // 79: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
 	11,  // 80: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	98,  // 81: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	99,  // 82: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	100, // 83: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	101, // 84: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	93,  // 85: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	91,  // 86: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	91,  // 87: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	89,  // 88: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	102, // 89: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	16,  // 90: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	103, // 91: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	104, // 92: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	89,  // 93: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	105, // 94: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	73,  // 95: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	106, // 96: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	11,  // 97: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	98,  // 98: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	89,  // 99: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	102, // 100: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	89,  // 101: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	107, // 102: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	89,  // 103: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	25,  // 104: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	26,  // 105: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	29,  // 106: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	22,  // 107: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	23,  // 108: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	24,  // 109: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	108, // 110: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	109, // 111: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	27,  // 112: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
-	110, // 113: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
-	104, // 114: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
-	111, // 115: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
-	112, // 116: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
-	113, // 117: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
-	114, // 118: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
-	115, // 119: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
-	116, // 120: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	73,  // 121: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
-	117, // 122: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	73,  // 123: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
-	115, // 124: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
-	118, // 125: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	73,  // 126: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	119, // 127: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	120, // 128: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	121, // 129: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	93,  // 130: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	122, // 131: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
-	123, // 132: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
-	124, // 133: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	125, // 134: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	73,  // 135: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	126, // 136: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	127, // 137: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
-	128, // 138: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
-	129, // 139: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	121, // 140: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	130, // 141: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 142: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	130, // 143: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	131, // 144: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	129, // 145: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	132, // 146: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	130, // 147: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	37,  // 148: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	93,  // 149: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	133, // 150: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	73,  // 151: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	73,  // 152: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	116, // 153: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	134, // 154: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	89,  // 155: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	135, // 156: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	136, // 157: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	137, // 158: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	138, // 159: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	139, // 160: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	140, // 161: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	141, // 162: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	95,  // 163: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	93,  // 164: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	142, // 165: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	143, // 166: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
-	144, // 167: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	145, // 168: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	52,  // 169: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	51,  // 170: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	89,  // 171: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	146, // 172: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	147, // 173: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	73,  // 174: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	142, // 175: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	148, // 176: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	93,  // 177: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	149, // 178: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	150, // 179: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	151, // 180: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	93,  // 181: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	152, // 182: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	153, // 183: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	154, // 184: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	155, // 185: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	156, // 186: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	157, // 187: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	158, // 188: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	150, // 189: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	159, // 190: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	160, // 191: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	161, // 192: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	162, // 193: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	163, // 194: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	164, // 195: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	165, // 196: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	166, // 197: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	167, // 198: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	168, // 199: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	169, // 200: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	170, // 201: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	171, // 202: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	172, // 203: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	173, // 204: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	174, // 205: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	175, // 206: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
-	56,  // 207: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	176, // 208: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	177, // 209: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	178, // 210: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
-	74,  // 211: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 212: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	73,  // 213: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	73,  // 214: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	93,  // 215: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	73,  // 216: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	95,  // 217: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	93,  // 218: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	73,  // 219: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	93,  // 220: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	73,  // 221: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 222: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 223: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	38,  // 224: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	64,  // 225: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	69,  // 226: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	65,  // 227: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	179, // 228: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	180, // 229: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	181, // 230: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	182, // 231: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	145, // 232: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	63,  // 233: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	62,  // 234: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	70,  // 235: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	68,  // 236: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	67,  // 237: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	61,  // 238: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	93,  // 239: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	116, // 240: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	93,  // 241: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	93,  // 242: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	243, // [243:243] is the sub-list for method output_type
-	243, // [243:243] is the sub-list for method input_type
-	243, // [243:243] is the sub-list for extension type_name
-	243, // [243:243] is the sub-list for extension extendee
-	0,   // [0:243] is the sub-list for field type_name
+	99,  // 81: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	100, // 82: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	101, // 83: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	102, // 84: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	94,  // 85: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	92,  // 86: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	92,  // 87: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	90,  // 88: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	103, // 89: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	17,  // 90: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	104, // 91: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	105, // 92: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	15,  // 93: muster.log.v1.StartAttempt.packed:type_name -> muster.log.v1.PackedPorts
+	90,  // 94: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	106, // 95: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	74,  // 96: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	107, // 97: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	11,  // 98: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	99,  // 99: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	90,  // 100: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	103, // 101: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	15,  // 102: muster.log.v1.StartStep.packed:type_name -> muster.log.v1.PackedPorts
+	90,  // 103: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	108, // 104: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	90,  // 105: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	26,  // 106: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	27,  // 107: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	30,  // 108: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	23,  // 109: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	24,  // 110: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	25,  // 111: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	109, // 112: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	110, // 113: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	28,  // 114: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
+	111, // 115: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
+	105, // 116: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
+	112, // 117: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
+	113, // 118: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
+	114, // 119: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
+	115, // 120: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
+	116, // 121: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
+	117, // 122: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	74,  // 123: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
+	118, // 124: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	74,  // 125: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
+	116, // 126: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
+	119, // 127: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	74,  // 128: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	120, // 129: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	121, // 130: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	122, // 131: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	94,  // 132: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	123, // 133: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
+	124, // 134: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
+	125, // 135: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	126, // 136: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	74,  // 137: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	127, // 138: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	128, // 139: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
+	129, // 140: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
+	130, // 141: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	122, // 142: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	131, // 143: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	22,  // 144: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	131, // 145: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	132, // 146: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	130, // 147: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	133, // 148: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	131, // 149: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	38,  // 150: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	94,  // 151: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	134, // 152: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	74,  // 153: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	74,  // 154: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	117, // 155: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	135, // 156: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	90,  // 157: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	136, // 158: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	137, // 159: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	138, // 160: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	139, // 161: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	140, // 162: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	141, // 163: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	142, // 164: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	96,  // 165: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	94,  // 166: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	143, // 167: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	144, // 168: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
+	145, // 169: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	146, // 170: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	53,  // 171: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	52,  // 172: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	90,  // 173: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	147, // 174: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	148, // 175: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	74,  // 176: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	143, // 177: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	149, // 178: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	94,  // 179: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	150, // 180: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	151, // 181: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	152, // 182: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	94,  // 183: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	153, // 184: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	154, // 185: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	155, // 186: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	156, // 187: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	157, // 188: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	158, // 189: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	159, // 190: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	151, // 191: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	160, // 192: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	161, // 193: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	162, // 194: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	163, // 195: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	164, // 196: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	165, // 197: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	166, // 198: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	167, // 199: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	168, // 200: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	169, // 201: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	170, // 202: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	171, // 203: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	172, // 204: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	173, // 205: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	174, // 206: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	175, // 207: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	176, // 208: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
+	57,  // 209: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	177, // 210: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	178, // 211: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	179, // 212: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	75,  // 213: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 214: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	74,  // 215: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	74,  // 216: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	94,  // 217: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	74,  // 218: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	96,  // 219: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	94,  // 220: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	74,  // 221: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	94,  // 222: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	74,  // 223: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 224: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 225: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	39,  // 226: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	65,  // 227: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	70,  // 228: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	66,  // 229: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	180, // 230: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	181, // 231: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	182, // 232: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	183, // 233: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	146, // 234: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	64,  // 235: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	63,  // 236: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	71,  // 237: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	69,  // 238: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	68,  // 239: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	62,  // 240: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	94,  // 241: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	117, // 242: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	94,  // 243: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	94,  // 244: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	245, // [245:245] is the sub-list for method output_type
+	245, // [245:245] is the sub-list for method input_type
+	245, // [245:245] is the sub-list for extension type_name
+	245, // [245:245] is the sub-list for extension extendee
+	0,   // [0:245] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -8797,7 +8900,7 @@ func file_muster_log_v1_log_proto_init() {
 	}
 	file_muster_log_v1_log_proto_msgTypes[12].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[14].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[21].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[22].OneofWrappers = []any{
 		(*TaskReport_StepEnded)(nil),
 		(*TaskReport_AttemptReaped)(nil),
 		(*TaskReport_PrepareFailed)(nil),
@@ -8817,22 +8920,22 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_LastLosses)(nil),
 		(*TaskReport_EvaluatedReplaced)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[32].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[44].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[25].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[45].OneofWrappers = []any{
 		(*AdministerNodes_Remove)(nil),
 		(*AdministerNodes_Reboot)(nil),
 		(*AdministerNodes_CancelReboot)(nil),
 		(*AdministerNodes_AcceptHardware)(nil),
 		(*AdministerNodes_RecordRepair)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[58].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[59].OneofWrappers = []any{
 		(*ChangeJoinToken_Create)(nil),
 		(*ChangeJoinToken_Revoke)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[61].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[62].OneofWrappers = []any{
 		(*Entry_Account)(nil),
 		(*Entry_User)(nil),
 		(*Entry_Qos)(nil),
@@ -8863,7 +8966,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_Incident)(nil),
 		(*Entry_NodeEvent)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[66].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[67].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Job)(nil),
@@ -8884,7 +8987,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   73,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
