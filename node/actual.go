@@ -51,6 +51,7 @@ func (a *Agent) actual() []*nodev1.ActualAttempt {
 				continue // a long script has thousands of them
 			}
 			own := &nodev1.ActualStep{StepId: s.id, State: s.state(), Port: s.record.GetPort(), PmiPort: s.pmiPort, AlivePort: s.alivePort}
+			own.PmiWidth = s.pmiWidth
 			own.ImageProgress = outcome.Clip(s.imageProgress.String())
 			if !s.phase.IsOver() || s.final.GetFailure() != "" { // other failures are seen from the report of its end
 				own.Failure = s.failure

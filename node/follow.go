@@ -46,6 +46,7 @@ func (o stepOwner) Observe(state *supervisorv1.StepState) (isFinal bool) {
 	was := s.phase
 	s.observed = state
 	s.startNS, s.pmiPort, s.alivePort = state.GetStartBootNs(), state.GetPmiPort(), state.GetAlivePort()
+	s.pmiWidth = state.GetPmiWidth()
 	s.signalled = max(s.signalled, state.GetSignalsDelivered())
 	switch state.GetPhase() {
 	case supervisorv1.Phase_PHASE_PREPARED:

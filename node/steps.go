@@ -70,6 +70,8 @@ type step struct {
 	signalled uint32
 	// pmiPort is where its supervisor serves those of the step's other nodes; 0 if it does not.
 	pmiPort uint32
+	// pmiWidth is that of the PMI tree for which its supervisor is prepared; 0 if it knows only the star.
+	pmiWidth uint32
 	// alivePort is where its supervisor answers whoever asks whether the step is alive; 0 if it does not.
 	alivePort uint32
 	limitS    uint32

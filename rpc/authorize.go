@@ -178,6 +178,7 @@ var table = map[string]Rule{
 	nodev1connect.NodeServiceResizeTerminalProcedure: {Kinds: users.Kinds, Finer: "owner of the job: the agent"},
 	nodev1connect.NodeServicePutFileProcedure:        {Kinds: users.Kinds, Finer: "owner of the job: the agent"},
 	nodev1connect.NodeServiceGetUsageProcedure:       {Kinds: users.Kinds, Finer: "owner of the job or operator: the agent"},
+	nodev1connect.NodeServiceFanOutProcedure:         {Kinds: users.Kinds, Finer: "as the call that it carries: each agent"},
 	nodev1connect.NodeServiceStatusProcedure:         anybody,
 	nodev1connect.VouchServiceVouchProcedure:         {Local: true},
 	nodev1connect.ProgressServiceHeartbeatProcedure:  {Local: true},

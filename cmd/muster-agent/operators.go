@@ -4,13 +4,15 @@ import (
 	"context"
 	"slices"
 
+	"github.com/muster-hpc/muster/node/serve"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
-// hostWithOperators is a host that is also a serve.OperatorDirectory.
+// hostWithOperators is a host that is also a serve.OperatorDirectory and a serve.AgentCaller.
 type hostWithOperators struct {
 	host
+	serve.AgentCaller
 	controllers *client.Client
 }
 

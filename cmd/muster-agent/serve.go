@@ -197,7 +197,9 @@ func answer(ctx context.Context, agent *node.Agent, calls *client.Client, identi
 	}
 	h := host{agent}
 	guard := &rpc.Guard{Verifier: rpc.NewVerifier(identity.Roots, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: agent.Settings, Log: log}
-	api := serve.Handler(hostWithOperators{h, calls}, guard, log)
+	relays := client.OpenRelays(identity.AnonymousTLS(rpc.RoleNode, ""))
+	defer relays.Close()
+	api := serve.Handler(hostWithOperators{h, relays, calls}, guard, log)
 	if observer != nil {
 		api = observer.Serve(api, guard)
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// modexRepeat is the time after which a request is sent again, because the star drops messages when it is busy.
+	// modexRepeat is the time after which a request is sent again, because the supervisors drop messages when they are busy.
 	modexRepeat = time.Second
 	// maxModexTries gives a slow task as long to commit its data as a fence gives a node to join.
 	maxModexTries = 300

@@ -200,7 +200,7 @@ func (s *server) admitTasks(encodedLayout []byte) error {
 	return nil
 }
 
-// enterFence takes a fence of the ranks. The star joins all nodes, so a fence must involve all of them or only this one.
+// enterFence takes a fence of the ranks. The supervisors join all nodes, so a fence must involve all of them or only this one.
 func (s *server) enterFence(ranks []uint32, data []byte, done completion) status {
 	nodes := s.layout.countNodes(ranks)
 	if nodes != 1 && nodes != len(s.names) {

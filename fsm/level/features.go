@@ -417,4 +417,6 @@ const (
 	SlurmDetails = 13
 	// TrueFigures keeps small losses, the largest rise of the loss, and the time for which a step was suspended.
 	TrueFigures = 13
+	// StepTrees passes the output, input and PMI of a wide step through a tree of its nodes.
+	StepTrees = 13
 )

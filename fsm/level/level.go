@@ -681,6 +681,9 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 
 	"muster.api.v1.Node.stop_deadline": KeptBounds,
 
+	"muster.api.v1.Settings.tree_width":    StepTrees,
+	"muster.api.v1.PreparedNode.pmi_width": StepTrees,
+
 	"muster.api.v1.ProgressSample.loss_femtos": TrueFigures,
 	"muster.api.v1.LossRange.lowest_femtos":    TrueFigures,
 	"muster.api.v1.LossRange.highest_femtos":   TrueFigures,

@@ -8,6 +8,7 @@
 //     that the user could not read.
 //   - A user's identity is what the kernel says of the socket's other end when it connected, never what a request says.
 //   - A forwarded call carries its user's token and never the node's certificate, on connections that no Sync uses.
+//   - A call is relayed to other agents only for one who may read its step on this node, and with that caller's token.
 //   - A node is let through to API addresses of members only; what goes through is encrypted end to end.
 //   - Nothing is kept of output that a client does not take: the client's pace is the reader's.
 //

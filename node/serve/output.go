@@ -62,11 +62,15 @@ type reader struct {
 // ReadOutput streams output from the spool, or from the files that the user named. With follow it ends when all tasks of
 // this node have ended and everything was sent; otherwise when everything that is there now was sent.
 func (s *nodeService) ReadOutput(ctx context.Context, req *nodev1.ReadOutputRequest, stream nodev1connect.NodeServiceReadOutputServerStream) error {
+	return s.readOutput(ctx, req, stream.Send)
+}
+
+func (s *nodeService) readOutput(ctx context.Context, req *nodev1.ReadOutputRequest, send func(*nodev1.ReadOutputResponse) error) error {
 	step, err := s.await(ctx, req.GetJobId(), req.GetAttempt(), req.GetStepId(), time.Duration(req.GetWaitMs())*time.Millisecond)
 	if err != nil {
 		return err
 	}
-	r := &reader{s: s, req: req, send: stream.Send, step: step, buffer: make([]byte, firstPiece), ended: map[uint32]bool{}}
+	r := &reader{s: s, req: req, send: send, step: step, buffer: make([]byte, firstPiece), ended: map[uint32]bool{}}
 	defer r.close()
 	if !req.GetLauncher() {
 		return r.run(ctx)

@@ -430,6 +430,7 @@ func (g *launchBarrier) readinessOf(key workKey, w *waiting, node uint32) *apiv1
 		}
 		found = true
 		out.Port, out.PmiPort, out.AlivePort = max(out.Port, s.Port), max(out.PmiPort, s.PmiPort), max(out.AlivePort, s.AlivePort)
+		out.PmiWidth = max(out.PmiWidth, s.PmiWidth)
 	}
 	if !found {
 		return nil
@@ -447,6 +448,7 @@ func (g *launchBarrier) startCommand(key workKey, w *waiting, nodes []uint32) *l
 		}
 		prepared = append(prepared, p)
 	}
+	w.agreeOnPMIWidth(key, prepared)
 	if key.isStep {
 		return &logv1.Command{Op: &logv1.Command_StartStep{StartStep: &logv1.StartStep{
 			JobId: key.job, StepId: key.step, Fence: w.fence, Prepared: prepared}}}

@@ -37,6 +37,7 @@ Settings of the whole cluster are in the [cluster file](../operator/configuratio
 }
 
 var (
+	switchValues = regexp.MustCompile(`\[=true\|false\]`)
 	// listedCommand matches a subcommand and its summary in a help text.
 	listedCommand = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*) +[A-Z][a-z]`)
 	// commonFlag matches the flags that every subcommand of muster inherits or gets from cobra.
@@ -79,7 +80,8 @@ func TestReferencesShowTheProgramsHelp(t *testing.T) {
 
 // describeCommand returns a section with a command's help, and one for each subcommand that the help lists.
 func describeCommand(t *testing.T, command string, origins flagOrigins) string {
-	help := runIsolated(t, command+" --help")
+	// The page shows a switch by its name alone.
+	help := switchValues.ReplaceAllStringFunc(runIsolated(t, command+" --help"), func(s string) string { return strings.Repeat(" ", len(s)) })
 	_, usage, _ := strings.Cut(help, "Usage:")
 	if !strings.Contains(usage, command) {
 		t.Fatalf("%s has no help of its own:\n%s", command, help)

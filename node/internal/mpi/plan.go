@@ -17,9 +17,11 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
+	"github.com/muster-hpc/muster/proto/steptree"
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/run/pmi"
+	"github.com/muster-hpc/muster/node/workorder"
 )
 
 // secretVariable holds the secret that srun generates for a step. It travels in the step's environment, which only the owner and
@@ -42,6 +44,8 @@ type Request struct {
 	Default string
 	// Supervisor is the path of muster-supervisor, beside which muster-pmix is installed.
 	Supervisor string
+	// TreeWidth is the cluster's setting.
+	TreeWidth uint32
 }
 
 // DefaultType returns the type for steps without --mpi.
@@ -76,6 +80,9 @@ func Plan(r Request) (*supervisorv1.ProcessManager, error) {
 				"so that the nodes can authenticate each other; srun sets it", secretVariable, minSecretLength)
 		}
 		manager.Key = deriveKey(secret, r.Order)
+		if workorder.HasLevel13(r.Order) { // below it, the start cannot record a width
+			manager.TreeWidth = uint32(steptree.Width(r.TreeWidth, int(manager.Nodes)))
+		}
 	}
 	if address, err := netip.ParseAddr(r.TaskAddress); err == nil {
 		manager.Listen = address.String()
@@ -103,8 +110,11 @@ func planPMIx(r Request, key []byte) *supervisorv1.PmixPlan {
 	}
 }
 
-// RootAddress is where the process manager of a step's first node serves the other nodes; empty if it does not.
-func RootAddress(step *nodev1.DesiredStep) string {
+// ParentAddress is where the process manager of this node's parent listens; empty if it does not.
+func ParentAddress(step *nodev1.DesiredStep) string {
+	if step.GetPmiWidth() > 0 {
+		return step.GetPmiParent()
+	}
 	if step.GetPmiPort() == 0 || step.GetMasterAddress() == "" || step.GetStep().GetId() == environ.BatchStep {
 		return ""
 	}

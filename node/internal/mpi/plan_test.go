@@ -109,10 +109,25 @@ func TestWhereRanksAreIsSaidOnlyIfItIsKnown(t *testing.T) {
 		}
 	}
 	step := mpiOrder(0, []uint32{1, 1}, 0).GetSteps()[0]
-	if step.MasterAddress, step.PmiPort = "fd00::1", 4000; RootAddress(step) != "[fd00::1]:4000" {
-		t.Error(RootAddress(step))
+	if step.MasterAddress, step.PmiPort = "fd00::1", 4000; ParentAddress(step) != "[fd00::1]:4000" {
+		t.Error(ParentAddress(step))
 	}
-	if step.PmiPort = 0; RootAddress(step) != "" {
-		t.Error(RootAddress(step))
+	if step.PmiPort = 0; ParentAddress(step) != "" {
+		t.Error(ParentAddress(step))
+	}
+}
+
+func TestANodePreparesForATreeFromLevel13(t *testing.T) {
+	for level, want := range map[uint32]uint32{12: 0, 13: 5} {
+		order := mpiOrder(0, []uint32{1, 1}, 0)
+		order.FeatureLevel = level
+		manager, err := Plan(Request{Order: order, Default: "pmi2", Environment: []string{secretVariable + "=0123456789abcdef"}, TreeWidth: 5})
+		if err != nil || manager.GetTreeWidth() != want {
+			t.Errorf("level %d: %v, %v", level, manager, err)
+		}
+	}
+	step := &nodev1.DesiredStep{MasterAddress: "root", PmiPort: 4000, PmiWidth: 5, PmiParent: "relay:4001"}
+	if got := ParentAddress(step); got != "relay:4001" {
+		t.Errorf("the parent is %q", got)
 	}
 }

@@ -112,7 +112,7 @@ func (p *Preparer) Plan(ctx context.Context, s Step, in Inputs) (*supervisorv1.S
 	}
 	plan.ProcessManager, err = mpi.Plan(mpi.Request{
 		Order: order, Options: s.Source.Options, Environment: environ.Split(in.environment), TaskAddress: p.cfg.Spec.GetTaskAddress(),
-		Default: mpi.DefaultType(settings), Supervisor: p.cfg.Supervisor,
+		Default: mpi.DefaultType(settings), Supervisor: p.cfg.Supervisor, TreeWidth: settings.GetTreeWidth(),
 	})
 	if err != nil {
 		return nil, outcome.UserError(err)

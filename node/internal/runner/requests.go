@@ -24,7 +24,7 @@ import (
 // StartOf is what a step's supervisor is told at the start: everything that nobody knew when the step was prepared.
 func StartOf(action reconcile.Action) *supervisorv1.Start {
 	order, step := action.Order, action.StepOrder
-	start := &supervisorv1.Start{Env: environ.Late(order, step), PmiRoot: mpi.RootAddress(step)}
+	start := &supervisorv1.Start{Env: environ.Late(order, step), PmiRoot: mpi.ParentAddress(step), PmiWidth: step.GetPmiWidth()}
 	if !workorder.IsJobsProgram(order, step.GetStep().GetId()) {
 		return start
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -40,12 +41,15 @@ func ends(t testing.TB) (server net.Conn, task *os.File) {
 
 // node is the process manager of one node of a step.
 type node struct {
-	server   *Server
-	exchange Exchange
-	start    func() // begins to serve the other nodes, or to connect
+	server *Server
+	// member is nil if the node is alone.
+	member   *Member
 	ranks    []uint32
 	failures chan Failure
-	close    func()
+	relayed  chan string
+	// named counts the member's calls of Name.
+	named   atomic.Int32
+	stopped sync.Once
 }
 
 func (n *node) failed(t testing.TB) Failure {
@@ -76,76 +80,125 @@ var testTimes = Times{
 	Refused: 100 * time.Millisecond,
 }
 
-// step starts the process managers of several nodes with the given number of tasks each; the ranks are in blocks.
+// shape says how the nodes of a step are connected. Width 0 is a star.
+type shape struct {
+	width    uint32
+	times    Times
+	onDemand bool
+}
+
+// inEachShape runs a test of a few nodes in a star, and in a chain, where all but the ends are relays.
+func inEachShape(t *testing.T, test func(*testing.T, shape)) {
+	times := DefaultTimes
+	times.Refused = testTimes.Refused
+	t.Run("star", func(t *testing.T) { test(t, shape{times: times}) })
+	t.Run("chain", func(t *testing.T) { test(t, shape{width: 1, times: times}) })
+}
+
+// step starts a star.
 func step(t testing.TB, times Times, perNode ...int) []*node {
 	t.Helper()
-	nodes := quiet(t, times, perNode...)
+	return shape{times: times}.start(t, perNode...)
+}
+
+// start starts the process managers of several nodes with the given number of tasks each; the ranks are in blocks.
+func (s shape) start(t testing.TB, perNode ...int) []*node {
+	t.Helper()
+	nodes := s.prepare(t, perNode...)
 	for _, n := range nodes {
-		n.start()
+		if n.member != nil {
+			n.member.Start()
+		}
 	}
 	return nodes
 }
 
-// quiet is step with nodes that know nothing of each other until their start is called.
-func quiet(t testing.TB, times Times, perNode ...int) []*node {
+// prepare is start with nodes that know nothing of each other until their members are started.
+func (s shape) prepare(t testing.TB, perNode ...int) []*node {
 	t.Helper()
 	var nodeOf []uint32
-	for i, n := range perNode {
-		for range n {
+	nodes := make([]*node, len(perNode))
+	for i, tasks := range perNode {
+		nodes[i] = &node{failures: make(chan Failure, 16), relayed: make(chan string, 16)}
+		for range tasks {
+			nodes[i].ranks = append(nodes[i].ranks, uint32(len(nodeOf)))
 			nodeOf = append(nodeOf, uint32(i))
 		}
 	}
-	nodes := make([]*node, len(perNode))
-	address, next := "", uint32(0)
-	for i, tasks := range perNode {
-		n := &node{failures: make(chan Failure, 16), exchange: Alone{}, start: func() {}, close: func() {}}
-		for range tasks {
-			n.ranks = append(n.ranks, next)
-			next++
-		}
-		star := StarConfig{
-			Key: testKey, Node: i, Nodes: len(perNode), Name: func(i int) string { return fmt.Sprintf("n%d", i+1) },
-			End: func(f Failure) { n.failures <- f }, Times: times, Log: testLog(t),
-		}
-		switch {
-		case len(perNode) == 1:
-		case i == 0:
-			listener, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
-			address = listener.Addr().String()
-			root, err := NewRoot(star, listener)
-			if err != nil {
-				t.Fatal(err)
-			}
-			n.exchange, n.start, n.close = root, root.Start, root.Close
-		default:
-			leaf, err := NewLeaf(star, address)
-			if err != nil {
-				t.Fatal(err)
-			}
-			n.exchange, n.start, n.close = leaf, leaf.Start, leaf.Close
+	mapping := Mapping(nodeOf)
+	for i, n := range nodes {
+		if len(nodes) > 1 {
+			n.member = s.newMember(t, nodes, i)
 		}
 		n.server = NewServer(Config{
-			JobID: "17.0", Size: len(nodeOf), Ranks: n.ranks, Mapping: Mapping(nodeOf), Exchange: n.exchange,
+			JobID: "17.0", Size: len(nodeOf), Ranks: n.ranks, Mapping: mapping, Exchange: NewShared(n.member, false, func() {}),
 			End: func(f Failure) { n.failures <- f }, Log: testLog(t),
 		})
-		nodes[i] = n
 	}
 	t.Cleanup(func() {
 		for _, n := range nodes {
-			n.stop()
+			n.kill()
 		}
 	})
 	return nodes
 }
 
+// newMember makes the member of a node whose parent has one.
+func (s shape) newMember(t testing.TB, nodes []*node, i int) *Member {
+	t.Helper()
+	n := nodes[i]
+	c := MemberConfig{
+		Key: testKey, Tree: NewTree(uint32(len(nodes)), s.width), Node: i, OnDemand: s.onDemand, Times: s.times, Log: testLog(t),
+		End: func(f Failure) { n.failures <- f },
+		Name: func(i int) string {
+			n.named.Add(1)
+			return fmt.Sprintf("n%d", i+1)
+		},
+		Relayed: func(from int, data []byte) {
+			select {
+			case n.relayed <- fmt.Sprintf("from %d: %.20s", from, data):
+			default:
+			}
+		},
+	}
+	if i > 0 {
+		c.Parent = nodes[c.Tree.Parent(i)].member.c.Listener.Addr().String()
+	}
+	var err error
+	if len(c.Tree.Children(i)) > 0 {
+		if c.Listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	member, err := NewMember(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return member
+}
+
 // stop ends a node as a supervisor does at the end of its tasks.
 func (n *node) stop() {
-	n.close()
-	n.server.Close()
-	n.close = func() {}
+	n.stopped.Do(func() {
+		if n.member != nil {
+			n.member.Close()
+		}
+		n.server.Close()
+	})
+}
+
+// kill ends a node without a word to the others.
+func (n *node) kill() {
+	if m := n.member; m != nil {
+		m.mu.Lock()
+		m.cancel()
+		m.parent.link.reset()
+		for _, child := range m.children.all {
+			child.link.reset()
+		}
+		m.mu.Unlock()
+	}
+	n.stop()
 }
 
 // task is a task that speaks PMI as it is written, with nothing in common with the server.

@@ -162,7 +162,7 @@ func FuzzTask(f *testing.F) {
 	f.Add([]byte("cmd=init pmi_version=1 pmi_subversion=1\ncmd=put kvsname=kvs_17.0 key=a value=b\ncmd=barrier_in\ncmd=getbyidx kvsname=kvs_17.0 idx=-1\ncmd=finalize\n"))
 	f.Add([]byte("cmd=init pmi_version=2 pmi_subversion=0\n    24cmd=kvs-put;key=k;value=v    14cmd=kvs-fence;"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s := NewServer(Config{JobID: "17.0", Size: 1, Ranks: []uint32{0}, Exchange: Alone{}, End: func(Failure) {}, Log: testLog(t)})
+		s := NewServer(Config{JobID: "17.0", Size: 1, Ranks: []uint32{0}, Exchange: NewShared(nil, false, func() {}), End: func(Failure) {}, Log: testLog(t)})
 		server, file := ends(t)
 		s.Serve(0, server)
 		var said sync.WaitGroup

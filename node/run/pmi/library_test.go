@@ -89,8 +89,9 @@ func launch(t *testing.T, nodes []*node, program string, args ...string) (lines 
 
 func TestMPICHRunsOverSeveralNodes(t *testing.T) {
 	program := compile(t, "mpicc.mpich", "ring.c")
-	for _, shape := range [][]int{{1}, {3}, {2, 2}, {1, 1, 1}} {
-		nodes := step(t, DefaultTimes, shape...)
+	narrow := shape{width: 2, times: DefaultTimes} // a star of up to three nodes, and a tree beyond
+	for _, shape := range [][]int{{1}, {3}, {2, 2}, {1, 1, 1, 1}} {
+		nodes := narrow.start(t, shape...)
 		lines, states, failure := launch(t, nodes, program)
 		var want []string
 		size, rank := 0, 0
@@ -120,7 +121,7 @@ func TestMPICHRunsOverSeveralNodes(t *testing.T) {
 
 func TestMPICHAbortsOnAllNodes(t *testing.T) {
 	program := compile(t, "mpicc.mpich", "ring.c")
-	lines, _, failure := launch(t, step(t, DefaultTimes, 1, 2), program, "abort", "2")
+	lines, _, failure := launch(t, shape{width: 1, times: DefaultTimes}.start(t, 1, 1, 1), program, "abort", "2")
 	if failure == nil || failure.Rank != 2 || failure.Code != 7 {
 		t.Errorf("%+v\n%s", failure, strings.Join(lines, "\n"))
 	}

@@ -17,8 +17,14 @@ import (
 const (
 	// MinKey is the shortest key of a step in bytes, too long to be guessed.
 	MinKey = 16
-	// maxQueue bounds the frames that wait to be sent to one node; a connection that has more is given up.
+	// maxQueue bounds the frames from send that wait for one node; a connection that has more is given up.
 	maxQueue = 64
+	// maxOffered is the size of waiting frames from offer above which further ones are dropped. One link carries the direct
+	// modex requests of a whole subtree, and this is room for about 50,000. frameOverhead is what each costs beside its payload.
+	maxOffered    = 4 << 20
+	frameOverhead = 64
+	// fenceNumberSize is the size of the number before the data of a fence.
+	fenceNumberSize = 8
 	// flushTime bounds the sending of what waits when a connection is to end.
 	flushTime = time.Second
 	// nonceSize is the size of the random numbers with which a connection begins.
@@ -27,16 +33,21 @@ const (
 	magic = "MUSTPMI1"
 )
 
-// kind is what a frame says.
+// keepAlive finds out within about 40 s that the other side's machine is gone.
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 6}
+
+// kind is what a frame says. Supervisors of 0.12.0 know the kinds up to 6, and a star needs no others.
 type kind byte
 
 const (
-	kindPart   kind = 1 // leaf: fence number, pairs
-	kindResult kind = 2 // root: fence number, pairs
-	kindLeft   kind = 3 // leaf: rank
-	kindFail   kind = 4 // both: rank, code, sentence
-	kindBye    kind = 5 // both: nothing follows, and the node has ended
-	kindRelay  kind = 6 // both: index of the other node, data; only in steps with PMIx
+	kindPart      kind = 1 // up: fence number, the data of the subtree
+	kindResult    kind = 2 // down: fence number, the data of all nodes
+	kindLeft      kind = 3 // up: rank of a task of the child, as text
+	kindFail      kind = 4 // both: rank, code, sentence
+	kindBye       kind = 5 // both: nothing follows, and the node has ended
+	kindRelay     kind = 6 // both: index of the node with which the child corresponds, data; only in steps with PMIx
+	kindRouted    kind = 7 // both: index of the sender, index of the receiver, data; only in steps with PMIx
+	kindLeftBelow kind = 8 // up: index of a node below the child, and a rank or allTasks, as text
 )
 
 // keyed returns the code of the parts with a key. Each is preceded by its length, so that no two lists of parts agree.
@@ -49,41 +60,65 @@ func keyed(key []byte, parts ...[]byte) []byte {
 	return h.Sum(nil)
 }
 
-// link is a connection between two nodes that have proved to each other that they know the key. Frames are
+// frame is one message on a link. Its payload is never changed, so all links share one copy of a result.
+type frame struct {
+	kind    kind
+	payload []byte
+}
+
+// code is keyed(key, number, kind and payload), without a copy of the payload.
+func (f frame) code(key []byte, number uint64) []byte {
+	head := binary.BigEndian.AppendUint64(nil, 8)
+	head = binary.BigEndian.AppendUint64(head, number)
+	head = binary.BigEndian.AppendUint64(head, uint64(1+len(f.payload)))
+	h := hmac.New(sha256.New, key)
+	_, _ = h.Write(append(head, byte(f.kind))) // a hash takes everything
+	_, _ = h.Write(f.payload)
+	return h.Sum(nil)
+}
+
+// link is a connection between a parent and a child that have proved to each other that they know the key. Frames are
 //
 //	length (4 bytes, of the rest) | code (32) | kind (1) | payload
 //
-// where the code is over direction, number, kind and payload. One goroutine sends, one receives.
+// where the code is over direction, number, kind and payload. One goroutine sends, one receives. A nil link drops what it is
+// given to send.
 type link struct {
 	conn             net.Conn
 	sendKey, recvKey []byte
 	received         uint64
+	// hasFailed is set by the sender before it ends.
+	hasFailed bool
 
-	mu     sync.Mutex
-	out    chan []byte // kind and payload
-	closed bool
-	sent   chan struct{} // closed when the sender has ended
+	mu      sync.Mutex
+	changed sync.Cond // wakes the sender
+	queue   []frame
+	// sends and offered are the number of frames from send in the queue, and the size of the others.
+	sends, offered  int
+	closed, saidBye bool
+	sent            chan struct{} // closed when the sender has ended
 }
 
-// newLink derives the keys of both directions from the step's and both nonces.
-func newLink(conn net.Conn, key, rootNonce, leafNonce, index []byte, root bool) *link {
-	session := keyed(key, []byte("session"), rootNonce, leafNonce, index)
+// newLink derives the keys of both directions from the step's and both nonces. The hashed words are part of the protocol, in
+// which a parent is the "root" and a child the "leaf".
+func newLink(conn net.Conn, key, parentNonce, childNonce, index []byte, isParent bool) *link {
+	session := keyed(key, []byte("session"), parentNonce, childNonce, index)
 	l := &link{
-		conn: conn, sendKey: keyed(session, []byte("to leaf")), recvKey: keyed(session, []byte("to root")),
-		out: make(chan []byte, maxQueue), sent: make(chan struct{}),
+		conn: conn, sendKey: keyed(session, []byte("to leaf")), recvKey: keyed(session, []byte("to root")), sent: make(chan struct{}),
 	}
-	if !root {
+	l.changed.L = &l.mu
+	if !isParent {
 		l.sendKey, l.recvKey = l.recvKey, l.sendKey
 	}
 	return l
 }
 
-// welcome is the root's side of the handshake:
+// welcome is the parent's side of the handshake:
 //
-//	root: magic, nonce    leaf: node index (4), nonce, code    root: code
+//	parent: magic, nonce    child: node index (4), nonce, code    parent: code
 //
 // It returns the node's index. The caller has set a deadline.
-func welcome(conn net.Conn, key []byte, nodes int) (int, *link, error) {
+func welcome(conn net.Conn, key []byte, isChild func(node int) bool) (int, *link, error) {
 	mine := make([]byte, nonceSize)
 	_, _ = rand.Read(mine) // never fails
 	if _, err := conn.Write(append([]byte(magic), mine...)); err != nil {
@@ -98,8 +133,8 @@ func welcome(conn net.Conn, key []byte, nodes int) (int, *link, error) {
 		return 0, nil, errors.New("the other side does not know the step's key")
 	}
 	n := binary.BigEndian.Uint32(index)
-	if n == 0 || uint64(n) >= uint64(nodes) {
-		return 0, nil, fmt.Errorf("the step has no node of index %d that could call", n)
+	if !isChild(int(n)) {
+		return 0, nil, fmt.Errorf("node %d of the step is no child of this one", n)
 	}
 	if _, err := conn.Write(keyed(key, []byte("root"), mine, theirs, index)); err != nil {
 		return 0, nil, err
@@ -107,7 +142,7 @@ func welcome(conn net.Conn, key []byte, nodes int) (int, *link, error) {
 	return int(n), newLink(conn, key, mine, theirs, index, true), nil
 }
 
-// greet is the leaf's side of the handshake. The caller has set a deadline.
+// greet is the child's side of the handshake. The caller has set a deadline.
 func greet(conn net.Conn, key []byte, index int) (*link, error) {
 	hello := make([]byte, len(magic)+nonceSize)
 	if _, err := io.ReadFull(conn, hello); err != nil {
@@ -135,56 +170,107 @@ func greet(conn net.Conn, key []byte, index int) (*link, error) {
 
 // send queues a frame, unless the connection has ended. It gives the connection up if too many frames wait.
 func (l *link) send(k kind, payload []byte) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.closed {
+	if l == nil {
 		return
 	}
-	select {
-	case l.out <- append([]byte{byte(k)}, payload...):
-	default:
-		_ = l.conn.Close() // its receiver finds out
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.sends >= maxQueue && !l.closed {
+		l.abandon()
+		return
+	}
+	l.sends++
+	l.enqueue(frame{k, payload})
+}
+
+// offer queues a frame that may be lost. Such frames have their own bound, so they never cost a fence its connection.
+func (l *link) offer(k kind, payload []byte) {
+	if l == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.offered < maxOffered {
+		l.offered += frameOverhead + len(payload)
+		l.enqueue(frame{k, payload})
 	}
 }
 
-// sendAll sends what is queued until end or an error, and then that nothing follows. It is to run in a goroutine of its own.
+// sendBye queues the last frame. The other side answers by ending the connection.
+func (l *link) sendBye() {
+	if l == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.closed {
+		l.enqueue(frame{kind: kindBye})
+		l.closed, l.saidBye = true, true
+	}
+}
+
+// wasByeHeard reports whether a finished link has ended in order after sendBye: the other side closes a link only when it has
+// read all of it. err is that of receive. A reset looks the same there if the sender met it first.
+func (l *link) wasByeHeard(err error) bool {
+	return l.saidBye && !l.hasFailed && errors.Is(err, io.EOF)
+}
+
+// enqueue drops the frame if the link is closed. l.mu is held.
+func (l *link) enqueue(f frame) {
+	if !l.closed {
+		l.queue = append(l.queue, f)
+		l.changed.Signal()
+	}
+}
+
+// dequeue waits for frames and takes them all. It returns nil when none will follow.
+func (l *link) dequeue() []frame {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for len(l.queue) == 0 && !l.closed {
+		l.changed.Wait()
+	}
+	frames := l.queue
+	l.queue, l.sends, l.offered = nil, 0, 0
+	return frames
+}
+
+// sendAll sends what is queued until the last frame or an error, and then that nothing follows. It is to run in a goroutine
+// of its own.
 func (l *link) sendAll() {
 	defer close(l.sent)
-	number, failed := uint64(0), false
-	for body := range l.out {
-		if failed {
-			continue
+	number := uint64(0)
+	for frames := l.dequeue(); frames != nil; frames = l.dequeue() {
+		var buffers net.Buffers
+		for _, f := range frames {
+			head := binary.BigEndian.AppendUint32(nil, uint32(sha256.Size+1+len(f.payload)))
+			head = append(head, f.code(l.sendKey, number)...)
+			buffers = append(buffers, append(head, byte(f.kind)), f.payload)
+			number++
 		}
-		head := binary.BigEndian.AppendUint32(nil, uint32(sha256.Size+len(body)))
-		head = append(head, keyed(l.sendKey, binary.BigEndian.AppendUint64(nil, number), body)...)
-		number++
-		buffers := net.Buffers{head, body}
 		if _, err := buffers.WriteTo(l.conn); err != nil {
-			failed = true
-			_ = l.conn.Close() // its receiver finds out
+			l.hasFailed = true
+			l.abandon()
+			return
 		}
 	}
-	if tcp, ok := l.conn.(*net.TCPConn); ok && !failed {
+	if tcp, ok := l.conn.(*net.TCPConn); ok {
 		_ = tcp.CloseWrite() // one that has ended is closed next
 	}
 }
 
-// end lets what waits be sent, for a bounded time, and nothing after it. The other side still speaks. It may be called again.
-func (l *link) end() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.closed {
-		l.closed = true
-		_ = l.conn.SetWriteDeadline(time.Now().Add(flushTime)) // one that has ended needs none
-		close(l.out)
-	}
-}
+// abandon ends the connection at once. Its receiver finds out.
+func (l *link) abandon() { _ = l.conn.Close() }
 
-// finish is end, and then the connection ends. It may be called again.
+// finish lets what waits be sent, for a bounded time, and then ends the connection.
 func (l *link) finish() {
-	l.end()
+	_ = l.conn.SetWriteDeadline(time.Now().Add(flushTime)) // one that has ended needs none
+	l.mu.Lock()
+	l.closed = true
+	l.changed.Signal()
+	l.mu.Unlock()
 	<-l.sent
-	_ = l.conn.Close() // everything was sent, or cannot be
+	l.abandon()
 }
 
 // receive waits for a frame of at most max bytes.
@@ -202,23 +288,24 @@ func (l *link) receive(max int) (kind, []byte, error) {
 		return 0, nil, err
 	}
 	code, body := b.Bytes()[:sha256.Size], b.Bytes()[sha256.Size:]
-	if !hmac.Equal(code, keyed(l.recvKey, binary.BigEndian.AppendUint64(nil, l.received), body)) {
+	f := frame{kind(body[0]), body[1:]}
+	if !hmac.Equal(code, f.code(l.recvKey, l.received)) {
 		return 0, nil, errors.New("a frame was modified in transit")
 	}
 	l.received++
-	return kind(body[0]), body[1:], nil
+	return f.kind, f.payload, nil
 }
 
-// numbered puts a fence's number before its pairs, and unnumbered takes it off.
-func numbered(fence uint64, pairs []byte) []byte {
-	return append(binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(pairs)), fence), pairs...)
+// beginNumbered returns a fence's number with room for its data, and unnumbered takes the number off.
+func beginNumbered(fence uint64, room int) []byte {
+	return binary.BigEndian.AppendUint64(make([]byte, 0, fenceNumberSize+room), fence)
 }
 
-func unnumbered(payload []byte) (fence uint64, pairs []byte, err error) {
-	if len(payload) < 8 {
+func unnumbered(payload []byte) (fence uint64, data []byte, err error) {
+	if len(payload) < fenceNumberSize {
 		return 0, nil, fmt.Errorf("a frame of %d bytes has no fence", len(payload))
 	}
-	return binary.BigEndian.Uint64(payload), payload[8:], nil
+	return binary.BigEndian.Uint64(payload), payload[fenceNumberSize:], nil
 }
 
 // maxSentence bounds the sentence of a failure in bytes.

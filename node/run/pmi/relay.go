@@ -5,8 +5,7 @@ import (
 	"fmt"
 )
 
-// nodeIndexSize is the size of the node index that precedes relayed data: the receiver's on the way to the root, the sender's
-// on the way from it.
+// nodeIndexSize is the size of a node's index in a frame.
 const nodeIndexSize = 4
 
 func addNodeIndex(node int, data []byte) []byte {
@@ -15,46 +14,57 @@ func addNodeIndex(node int, data []byte) []byte {
 
 func cutNodeIndex(payload []byte, nodes int) (node int, data []byte, err error) {
 	if len(payload) < nodeIndexSize {
-		return 0, nil, fmt.Errorf("a relayed frame of %d bytes names no node", len(payload))
+		return 0, nil, fmt.Errorf("a frame of %d bytes names no node", len(payload))
 	}
 	index := binary.BigEndian.Uint32(payload)
 	if uint64(index) >= uint64(nodes) {
-		return 0, nil, fmt.Errorf("a relayed frame names node %d of %d", index, nodes)
+		return 0, nil, fmt.Errorf("a frame names node %d of %d", index, nodes)
 	}
 	return int(index), payload[nodeIndexSize:], nil
 }
 
-// offerRelay queues relayed data unless the queue is half full, so that relaying never costs a fence its connection.
-func (l *link) offerRelay(node int, data []byte) {
-	if l != nil && len(l.out) < maxQueue/2 && nodeIndexSize+len(data) <= maxPart {
-		l.send(kindRelay, addNodeIndex(node, data))
+// Relay sends data along the tree to MemberConfig.Relayed of another node. The data is dropped if a connection on the way is
+// missing or busy.
+func (m *Member) Relay(to int, data []byte) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.noteUse()
+	if to >= 0 && to < m.c.Tree.Nodes && nodeIndexSize+len(data) <= maxPart {
+		m.route(m.c.Node, to, data)
 	}
 }
 
-func (c StarConfig) deliverRelayed(from int, data []byte) {
-	if c.Relayed != nil {
-		c.Relayed(from, data)
+// route passes data one hop on. A frame does not name the child if it is the sender or the receiver. So a star needs only
+// kindRelay, which supervisors of 0.12.0 know. m.mu is held.
+func (m *Member) route(from, to int, data []byte) {
+	down := m.children.towards(to)
+	switch {
+	case to == m.c.Node:
+		if m.c.Relayed != nil {
+			m.c.Relayed(from, data)
+		}
+	case down != nil && to == down.subtree.First:
+		down.link.offer(kindRelay, addNodeIndex(from, data))
+	case down != nil:
+		down.link.offer(kindRouted, addNodeIndex(from, addNodeIndex(to, data)))
+	case from == m.c.Node:
+		m.parent.link.offer(kindRelay, addNodeIndex(to, data))
+	default:
+		m.needParent()
+		m.parent.link.offer(kindRouted, addNodeIndex(from, addNodeIndex(to, data)))
 	}
 }
 
-// Relay implements Star.
-func (r *Root) Relay(to int, data []byte) { r.forward(0, to, data) }
-
-func (r *Root) forward(from, to int, data []byte) {
-	if to == 0 {
-		r.c.deliverRelayed(from, data)
-		return
+// takeRouted takes a neighbour's kindRouted. m.mu is held.
+func (m *Member) takeRouted(payload []byte) error {
+	from, rest, err := cutNodeIndex(payload, m.c.Tree.Nodes)
+	if err != nil {
+		return err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if to > 0 && to < len(r.peers) {
-		r.peers[to].link.offerRelay(from, data)
+	to, data, err := cutNodeIndex(rest, m.c.Tree.Nodes)
+	if err != nil {
+		return err
 	}
-}
-
-// Relay implements Star.
-func (f *Leaf) Relay(to int, data []byte) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.link.offerRelay(to, data)
+	m.route(from, to, data)
+	return nil
 }

@@ -30,7 +30,7 @@ type Failure struct {
 	Remote bool
 }
 
-// Exchange is how the servers of a step's nodes exchange pairs. Implementations: Alone, *Root, *Leaf.
+// Exchange is how the servers of a step's nodes exchange pairs. *Shared implements it.
 type Exchange interface {
 	// Exchange contributes mine to a fence and returns what all nodes contributed, in the order of nodes. Fences are
 	// numbered from 1 and come one after the other. It waits for the other nodes as long as it takes. An error means that
@@ -41,18 +41,6 @@ type Exchange interface {
 	// Abort says on the other nodes that the step ends.
 	Abort(f Failure)
 }
-
-// Alone is the exchange of a step on one node.
-type Alone struct{}
-
-// Exchange returns mine.
-func (Alone) Exchange(_ context.Context, _ uint64, mine []Pair) ([]Pair, error) { return mine, nil }
-
-// Left does nothing: there is nobody else.
-func (Alone) Left(int) {}
-
-// Abort does nothing: there is nobody else.
-func (Alone) Abort(Failure) {}
 
 // Config is what a Server is told. All fields are needed unless they say otherwise.
 type Config struct {

@@ -3,7 +3,7 @@
 //
 // Most steps never use PMIx, so they get only a listening socket on the loopback interface and the variables that name it. The
 // first task that connects starts muster-pmix. Each connection is then passed to that program, and its fences, direct modex
-// requests and failures cross nodes on the star of package pmi.
+// requests and failures cross nodes on the tree of package pmi.
 //
 // Invariants:
 //   - A connection has no effect unless its first message names the step's namespace, which other users cannot guess.

@@ -24,7 +24,7 @@ const (
 	// ServerName is the PMIx namespace of the server itself.
 	ServerName = "muster-pmix"
 
-	// maxMessageBytes has room for the largest fence that a star carries.
+	// maxMessageBytes has room for the largest fence that package pmi carries.
 	maxMessageBytes = 65 << 20
 )
 

@@ -30,7 +30,7 @@ func (s *supervisor) handle(r request) {
 	case *supervisorv1.Request_Watch:
 		r.from.watch()
 	case *supervisorv1.Request_Start:
-		s.mpi.meet(verb.Start.GetPmiRoot())
+		s.mpi.meet(verb.Start)
 		refusal = s.start(verb.Start)
 	case *supervisorv1.Request_Extend:
 		s.deadline = max(s.deadline, bootTime(verb.Extend.GetDeadlineBootNs()))

@@ -35,16 +35,17 @@ func withManager(files []uintptr, fd int) []uintptr {
 type manager struct {
 	s    *supervisor
 	plan *supervisorv1.ProcessManager
-	// listener is where the other nodes connect; nil if they do not, or once the root has it.
+	// listener is where the children in the step's tree connect; nil if there are none, or once member has it.
 	listener net.Listener
 	port     uint32
 	// conns are the server's ends of the tasks' connections, until the server has them.
 	conns []net.Conn
-	// root is where the first node serves, as the start said.
-	root string
-	// server and star are nil before the start; star also on a node that is alone.
+	// parent and width are this node's place in the step's tree, as the start said.
+	parent string
+	width  uint32
+	// server and member are nil before the start; member also on a node that is alone.
 	server *pmi.Server
-	star   pmi.Star
+	member *pmi.Member
 	// pmix is nil if the step has no PMIx server.
 	pmix *pmix.Server
 	// acts gets the end of the step, for the loop.
@@ -72,7 +73,7 @@ func (s *supervisor) manage(p *prepared) *fault {
 	if err := m.connectTasks(p); err != nil {
 		return &fault{sentence: fmt.Sprintf("The connection of a task to the process manager cannot be made: %s.", errnoText(err))}
 	}
-	if plan.GetNodes() < 2 || plan.GetNode() != 0 {
+	if !m.hasChildren(plan.GetTreeWidth()) {
 		return nil
 	}
 	var err error
@@ -85,6 +86,11 @@ func (s *supervisor) manage(p *prepared) *fault {
 	}
 	m.port = uint32(m.listener.Addr().(*net.TCPAddr).Port)
 	return nil
+}
+
+// hasChildren reports whether other nodes connect to this one in a tree of that width.
+func (m *manager) hasChildren(width uint32) bool {
+	return m.plan.GetNodes() > 1 && len(pmi.NewTree(m.plan.GetNodes(), width).Children(int(m.plan.GetNode()))) > 0
 }
 
 // connectTasks gives each task a PMI connection, if the step or the site asked for PMI. The connection serves one MPICH program, so a
@@ -136,10 +142,18 @@ func (m *manager) told() uint32 {
 	return m.port
 }
 
-// meet notes where the first node serves.
-func (m *manager) meet(root string) {
+// preparedWidth returns the width of the tree for which this node is ready; 0 if it is ready only for a star.
+func (m *manager) preparedWidth() uint32 {
+	if m == nil {
+		return 0
+	}
+	return m.plan.GetTreeWidth()
+}
+
+// meet notes this node's place in the step's tree.
+func (m *manager) meet(start *supervisorv1.Start) {
 	if m != nil {
-		m.root = root
+		m.parent, m.width = start.GetPmiRoot(), start.GetPmiWidth()
 	}
 }
 
@@ -156,10 +170,10 @@ func (m *manager) begin() {
 	if m == nil {
 		return
 	}
-	if err := m.joinStar(); err != nil {
+	if err := m.joinTree(); err != nil {
 		m.fail(pmi.Failure{Rank: -1, Sentence: "the MPI processes cannot exchange their addresses: " + err.Error()})
 	}
-	nodes := pmi.NewShared(m.star, m.pmix != nil, liftMemoryLimit)
+	nodes := pmi.NewShared(m.member, m.pmix != nil, liftMemoryLimit)
 	if m.pmix != nil {
 		m.pmix.Start(nodes)
 	}
@@ -192,42 +206,29 @@ func (m *manager) ranks() []uint32 {
 	return ranks
 }
 
-// joinStar connects the step's nodes, or prepares to do so at the first use.
-func (m *manager) joinStar() error {
+// joinTree connects the step's nodes, or prepares to do so at the first use.
+func (m *manager) joinTree() error {
 	if m.plan.GetNodes() < 2 {
 		return nil
 	}
-	c := pmi.StarConfig{
-		Key: m.plan.GetKey(), Node: int(m.plan.GetNode()), Nodes: int(m.plan.GetNodes()), Name: m.name, End: m.fail,
-		Times: pmi.DefaultTimes, Log: m.s.log,
+	if m.listener != nil && !m.hasChildren(m.width) {
+		_ = m.listener.Close() // another node was not ready for the tree, so the step has a star
+		m.listener = nil
+	}
+	c := pmi.MemberConfig{
+		Key: m.plan.GetKey(), Tree: pmi.NewTree(m.plan.GetNodes(), m.width), Node: int(m.plan.GetNode()),
+		Parent: m.parent, Listener: m.listener, OnDemand: m.plan.GetOnDemand(),
+		Name: m.name, End: m.fail, Times: pmi.DefaultTimes, Log: m.s.log,
 	}
 	if m.pmix != nil {
 		c.Relayed = m.pmix.Relayed
 	}
-	newLeaf := func(times pmi.Times) (*pmi.Leaf, error) {
-		if m.root == "" {
-			return nil, fmt.Errorf("the address of node %s is unknown (is its agent, or a controller, older than this agent?)", m.name(0))
-		}
-		c.Times = times
-		return pmi.NewLeaf(c, m.root)
+	member, err := pmi.NewMember(c)
+	if err != nil {
+		return err
 	}
-	switch {
-	case c.Node == 0:
-		root, err := pmi.NewRoot(c, m.listener)
-		if err != nil {
-			return err
-		}
-		m.listener, m.star = nil, root
-	case m.plan.GetOnDemand():
-		m.star = pmi.NewLazyLeaf(c.Times, newLeaf)
-	default:
-		leaf, err := newLeaf(c.Times)
-		if err != nil {
-			return err
-		}
-		m.star = leaf
-	}
-	m.star.Start()
+	m.listener, m.member = nil, member
+	member.Start()
 	return nil
 }
 
@@ -276,8 +277,8 @@ func (m *manager) ended(t *task, exit *apiv1.TaskExit) {
 	if m.server != nil {
 		m.server.Left(t.plan.GetRank())
 	}
-	if m.star != nil && m.pmix != nil {
-		m.star.Left(int(t.plan.GetRank()))
+	if m.member != nil && m.pmix != nil {
+		m.member.Left(int(t.plan.GetRank()))
 	}
 	if m.s.ending {
 		return // the task's end is no news
@@ -286,8 +287,8 @@ func (m *manager) ended(t *task, exit *apiv1.TaskExit) {
 		m.pmix.TaskEnded(t.plan.GetRank())
 	}
 	hasFailed := exit.GetCode() != 0 || exit.GetSignal() != 0
-	if lazy, isLazy := m.star.(*pmi.LazyLeaf); isLazy && hasFailed {
-		lazy.NoteFailedTask()
+	if m.member != nil && hasFailed {
+		m.member.NoteFailedTask()
 	}
 }
 
@@ -376,8 +377,8 @@ func (m *manager) close() {
 	}
 	go func() {
 		defer close(m.closed)
-		if m.star != nil {
-			m.star.Close() // tells the other nodes
+		if m.member != nil {
+			m.member.Close() // tells the other nodes
 		}
 		if m.server != nil {
 			m.server.Close()

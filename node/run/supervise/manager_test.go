@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/muster-hpc/muster/node/run/pmi"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
@@ -13,11 +14,18 @@ const ask = `ask() { echo "$1" >&$PMI_FD; read -r answer <&$PMI_FD; }
 ask "cmd=init pmi_version=1 pmi_subversion=1"
 `
 
-// managed launches the supervisors of a step that has the given tasks on each of its nodes, and starts them.
+// managed launches the supervisors of a step that has the given tasks on each of its nodes, and starts them as a chain.
 func managed(t *testing.T, nodes ...[]string) []*step {
 	t.Helper()
+	return managedInTree(t, 1, nodes...)
+}
+
+// managedInTree prepares the supervisors for a chain, and starts them with that width or with 0, as a star.
+func managedInTree(t *testing.T, width uint32, nodes ...[]string) []*step {
+	t.Helper()
 	var steps []*step
-	size, rank, root := 0, uint32(0), ""
+	var addresses []string
+	size, rank := 0, uint32(0)
 	for _, scripts := range nodes {
 		size += len(scripts)
 	}
@@ -30,20 +38,18 @@ func managed(t *testing.T, nodes ...[]string) []*step {
 		}
 		plan.ProcessManager = &supervisorv1.ProcessManager{
 			Size: uint32(size), Node: uint32(i), Nodes: uint32(len(nodes)), NodeList: fmt.Sprintf("n[1-%d]", len(nodes)),
-			Key: []byte("the key of a step in a test"), Listen: "127.0.0.1",
+			Key: []byte("the key of a step in a test"), Listen: "127.0.0.1", TreeWidth: 1,
 		}
 		s := launch(t, normal, plan)
 		state := s.phase(supervisorv1.Phase_PHASE_PREPARED)
-		if listens := state.GetPmiPort() != 0; listens != (i == 0 && len(nodes) > 1) {
-			t.Errorf("node %d serves others: %t", i, listens)
+		if listens := state.GetPmiPort() != 0; listens != (i < len(nodes)-1) || state.GetPmiWidth() != 1 {
+			t.Errorf("node %d serves others: %t, with width %d", i, listens, state.GetPmiWidth())
 		}
-		if i == 0 {
-			root = fmt.Sprintf("127.0.0.1:%d", state.GetPmiPort())
-		}
-		steps = append(steps, s)
+		steps, addresses = append(steps, s), append(addresses, fmt.Sprintf("127.0.0.1:%d", state.GetPmiPort()))
 	}
-	for _, s := range steps {
-		if _, err := s.Begin(bound(t), &supervisorv1.Start{PmiRoot: root}); err != nil {
+	for i, s := range steps {
+		parent := max(0, pmi.NewTree(uint32(len(nodes)), width).Parent(i))
+		if _, err := s.Begin(bound(t), &supervisorv1.Start{PmiRoot: addresses[parent], PmiWidth: width}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -54,7 +60,7 @@ func TestTasksOfSeveralNodesExchangeTheirAddresses(t *testing.T) {
 	script := ask + `ask "cmd=put kvsname=kvs_$PMI_JOBID key=k$PMI_RANK value=v$PMI_RANK"; ask cmd=barrier_in
 ask "cmd=get kvsname=kvs_$PMI_JOBID key=k$((PMI_SIZE-1-PMI_RANK))"; echo "$PMI_RANK of $PMI_SIZE in $PMI_JOBID: $answer"
 ask cmd=barrier_in; ask cmd=finalize`
-	for _, shape := range [][]int{{3}, {1, 2}, {1, 1, 1}} {
+	for run, shape := range [][]int{{3}, {1, 2}, {1, 1, 1}, {1, 1, 1}} {
 		var nodes [][]string
 		for _, n := range shape {
 			nodes = append(nodes, make([]string, n))
@@ -62,8 +68,8 @@ ask cmd=barrier_in; ask cmd=finalize`
 				nodes[len(nodes)-1][i] = script
 			}
 		}
-		rank := 0
-		for i, s := range managed(t, nodes...) {
+		rank, width := 0, uint32(run%2)
+		for i, s := range managedInTree(t, width, nodes...) {
 			state := s.ended()
 			for task := range shape[i] {
 				wantExit(t, state, task, "0:0")

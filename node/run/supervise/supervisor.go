@@ -587,7 +587,7 @@ func (s *supervisor) state() *supervisorv1.StepState {
 	state := &supervisorv1.StepState{
 		Version: run.Version, Phase: s.phase, TimeLimit: s.limitHit, Deadline: s.deadlineHit,
 		Sentence: legible(s.sentence), UsersFault: s.users, Pid: uint32(s.tree.self), SignalsDelivered: s.signals,
-		StartBootNs: int64(s.started), InputOffset: s.input.taken, PmiPort: s.mpi.told(),
+		StartBootNs: int64(s.started), InputOffset: s.input.taken, PmiPort: s.mpi.told(), PmiWidth: s.mpi.preparedWidth(),
 		Stuck: run.StuckProcesses(s.abandoned), EndBootNs: int64(s.finished), Warned: s.warned(), FirstFailure: s.first, Failure: legible(s.reason),
 		AlivePort: s.alive.told(), WitnessedBootNs: int64(s.witnessed), Suspended: s.suspension.since != 0, SuspendedNs: int64(s.suspension.before),
 		GraceSignalled: s.period.signalled,

@@ -115,6 +115,8 @@ type Options struct {
 	IsEndedByCaller func() bool
 	// Launcher tells the nodes that the caller began the step and stays to its end.
 	Launcher bool
+	// IsGuest gives Stdin offsets that no other writer uses, and its end is not the end of the step's input.
+	IsGuest bool
 	// Quiet leaves out the messages about how tasks ended.
 	Quiet bool
 	// HideImageProgress leaves out the messages about the image that the nodes fetch.
@@ -123,6 +125,8 @@ type Options struct {
 	Created *apiv1.Step
 	// Shares are the nodes of Created in rank order.
 	Shares []*apiv1.NodeShare
+	// TreeWidth is that of the answer that has Created.
+	TreeWidth uint32
 	// Trace, if set, is told the stages of the launch.
 	Trace *Trace
 	// Group is nil unless the step is one of several that are shown as one.
@@ -171,7 +175,9 @@ type event struct {
 	exits   []*apiv1.TaskExit // all of the node's
 	started bool              // the tasks of the node were executed
 	ended   []*apiv1.TaskExit // tasks of the node that ended while others run
-	err     error
+	// isUnwatched: the controllers cannot say whether the step has started.
+	isUnwatched bool
+	err         error
 }
 
 // attachment is one call of Attach. Its fields belong to the loop in run, except where said otherwise.
@@ -184,10 +190,15 @@ type attachment struct {
 
 	step  *apiv1.Step
 	nodes map[string]*nodeReader // by agent address
+	order []*nodeReader          // the same, in rank order
 	ended *time.Ticker           // runs from the moment the controllers know the end
 	looks <-chan time.Time       // of ended
 	heard uint64                 // messages of all agents, at the last look
 	cut   bool                   // output may be missing
+	// width is that of the step's tree, or 0 if each node is called directly. It does not change.
+	width       int
+	reading     *reading
+	isUnwatched bool // as in event
 	// notice is the controllers' last notice; noticed are all of them, which were printed.
 	notice  string
 	noticed map[string]bool
@@ -210,18 +221,26 @@ type attachment struct {
 
 // nodeReader is one node that has tasks of the step.
 type nodeReader struct {
-	share  *apiv1.NodeShare
-	ranks  []uint32 // there, ascending
-	cancel context.CancelFunc
-	done   bool
-	exits  []*apiv1.TaskExit
-	heard  uint64 // of contact, at the last look
-	silent int    // looks at which nothing had come
+	share *apiv1.NodeShare
+	ranks []uint32 // there, ascending
+	// dropped ends, by cancel, when the node is not waited for any longer.
+	dropped context.Context
+	cancel  context.CancelFunc
+	isRead  bool // reading has begun
+	done    bool
+	exits   []*apiv1.TaskExit
+	heard   uint64 // of contact, at the last look
+	silent  int    // looks at which nothing had come
 	// announced is set once the user was told that the node's output is waited for.
 	announced bool
 
+	// offsets say how much of each stream was printed. They belong to the goroutine that reads the node.
+	offsets map[source]uint64
+
 	started atomic.Bool
 	contact contact
+	// isRelayed is set while the node is read through a tree, so that its silence may be a relay's.
+	isRelayed atomic.Bool
 	// atKeeper is set while the node is called at its lease keeper's address.
 	atKeeper atomic.Bool
 	// unanswered begins the piece of stdin that the feeder is offering to the node; nil if there is none.
@@ -273,6 +292,9 @@ func (a *attachment) run(parent context.Context) (Outcome, error) {
 	defer func() {
 		cancel()
 		a.group.Wait()
+		if a.reading != nil {
+			a.reading.group.Wait()
+		}
 		if a.printer != nil {
 			a.printer.flush()
 		}
@@ -280,18 +302,25 @@ func (a *attachment) run(parent context.Context) (Outcome, error) {
 			a.ended.Stop()
 		}
 	}()
-	step, shares := a.options.Created, a.options.Shares
+	step, shares, width := a.options.Created, a.options.Shares, a.options.TreeWidth
 	if step == nil {
 		answer, err := a.cluster.Jobs().GetStep(ctx, a.question(0))
 		if err != nil {
 			return Outcome{}, err
 		}
-		step, shares = answer.GetStep(), answer.GetShares()
+		step, shares, width = answer.GetStep(), answer.GetShares(), answer.GetTreeWidth()
 	}
 	a.printer = newPrinter(a.options, step.GetNumTasks())
 	a.placing, a.placed = context.WithCancel(ctx)
 	a.running = map[*nodeReader]bool{}
+	a.width = treeWidth(width, len(shares))
+	a.reading = a.newReading(ctx, a.width)
 	a.adopt(ctx, step, shares)
+	a.readNewNodes()
+	var regroups <-chan time.Time
+	if a.width > 0 {
+		regroups = time.Tick(regroupEvery)
+	}
 	a.spawn(func() { a.watch(ctx) })
 	if a.printer.lines != nil {
 		a.spawn(func() { a.printer.showUnfinishedLines(ctx) })
@@ -308,7 +337,9 @@ func (a *attachment) run(parent context.Context) (Outcome, error) {
 		case <-a.printer.failed:
 			return a.outcome(), fmt.Errorf("%w: %w", ErrOutput, a.printer.err())
 		case <-a.looks:
-			a.settle()
+			a.settle(ctx)
+		case <-regroups:
+			a.regroupIfFrayed(ctx)
 		case e := <-a.events:
 			if err := a.take(ctx, e); err != nil {
 				return a.outcome(), err
@@ -377,9 +408,13 @@ func (a *attachment) take(ctx context.Context, e event) error {
 	switch {
 	case e.err != nil:
 		return e.err
+	case e.isUnwatched:
+		a.isUnwatched = true
+		a.readNewNodes()
 	case e.step != nil:
 		a.tellImageProgress(e.step.GetStep())
 		a.adopt(ctx, e.step.GetStep(), e.step.GetShares())
+		a.readNewNodes()
 		a.tellNotice(e.step.GetNotice())
 		if ended(e.step.GetStep()) && a.ended == nil {
 			a.ended = time.NewTicker(drainLook)
@@ -461,7 +496,7 @@ func (a *attachment) begun(ctx context.Context) {
 	}
 }
 
-// adopt takes the step's newest record: readers begin on nodes that are new, and stop on nodes that left the placement.
+// adopt takes the step's newest record: it adds the nodes that are new, and drops those that left the placement.
 func (a *attachment) adopt(ctx context.Context, step *apiv1.Step, shares []*apiv1.NodeShare) {
 	a.step = step
 	a.traceRecord(step)
@@ -477,6 +512,7 @@ func (a *attachment) adopt(ctx context.Context, step *apiv1.Step, shares []*apiv
 	current := map[string]bool{}
 	var targets []*nodeReader
 	terminal := ""
+	a.order = nil
 	for _, on := range byNode(shares) {
 		address := on.share.GetAgentAddress()
 		current[address] = true
@@ -484,11 +520,10 @@ func (a *attachment) adopt(ctx context.Context, step *apiv1.Step, shares []*apiv
 			terminal = address
 		}
 		if a.nodes[address] == nil {
-			readCtx, cancel := context.WithCancel(ctx)
-			reader := &nodeReader{share: on.share, ranks: on.ranks, cancel: cancel}
-			a.nodes[address] = reader
-			a.spawn(func() { a.read(readCtx, reader) })
+			dropped, cancel := context.WithCancel(ctx)
+			a.nodes[address] = &nodeReader{share: on.share, ranks: on.ranks, dropped: dropped, cancel: cancel, offsets: a.skipped(on.ranks)}
 		}
+		a.order = append(a.order, a.nodes[address])
 		if only := a.options.StdinRank; only < 0 || slices.Contains(on.ranks, uint32(only)) {
 			targets = append(targets, a.nodes[address])
 		}
@@ -537,12 +572,13 @@ func (a *attachment) watch(ctx context.Context) {
 	question := a.question(stepPoll)
 	question.SeenNotice = new(string)
 	said := false
-	if a.options.Created != nil { // the record is new
+	if a.options.Created != nil && a.width == 0 { // the record is new, and only a tree waits for the start
 		wake.Sleep(ctx, watchAfter)
 	}
 	for ctx.Err() == nil {
 		if a.placing.Err() == nil {
 			question.WaitEndMs = uint32(placePoll.Milliseconds())
+			question.AwaitStart = a.width > 0
 		}
 		answer, err := a.cluster.Jobs().GetStep(ctx, question)
 		pause := retry.NextBackOff()
@@ -561,8 +597,10 @@ func (a *attachment) watch(ctx context.Context) {
 		case connect.CodeOf(err) == connect.CodeNotFound && a.options.Attempt != 0:
 			// The record left the hot state; only the agents can tell.
 			a.placed()
+			a.tell(ctx, event{isUnwatched: true})
 			return
 		default:
+			a.tell(ctx, event{isUnwatched: true})
 			if !said && pause >= retryMost {
 				said = true
 				a.printer.message("no controller answers; step %d.%d keeps running, waiting for it to end", a.options.Job, a.options.Step)

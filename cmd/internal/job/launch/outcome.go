@@ -22,11 +22,12 @@ func (a *attachment) finished() bool {
 
 // settle ends the wait for agents that stay silent after the controllers knew the step's end; the step's record has
 // what is known of their tasks. While any agent says something nobody counts as silent: of a thousand, one waits for its turn.
-func (a *attachment) settle() {
-	heard := uint64(0)
+func (a *attachment) settle(ctx context.Context) {
+	heard, isWriting := uint64(0), false
 	for _, reader := range a.nodes {
 		reader.contact.mu.Lock()
 		heard += reader.contact.pieces
+		isWriting = isWriting || reader.contact.writing && !reader.done
 		reader.contact.mu.Unlock()
 	}
 	if heard != a.heard {
@@ -36,6 +37,13 @@ func (a *attachment) settle() {
 	var awaited []string
 	for _, reader := range a.nodes {
 		if reader.done {
+			continue
+		}
+		if reader.isRelayed.Load() {
+			// One goroutine reads a whole branch, so the others wait while it writes.
+			if !isWriting {
+				a.bypassSilentRelays(ctx, reader)
+			}
 			continue
 		}
 		silence, patience := reader.countSilence(), a.patienceWith(reader)
@@ -66,6 +74,17 @@ func (a *attachment) settle() {
 		notation.Sort(awaited)
 		a.printer.message("step %d.%d has completed, but %s cannot be reached; waiting up to %g min for the remaining output",
 			a.options.Job, a.options.Step, notation.Fold(awaited), drainUnreachable.Minutes())
+	}
+}
+
+// bypassSilentRelays has the remaining nodes read directly if one stays silent, and gives them their full time again.
+func (a *attachment) bypassSilentRelays(ctx context.Context, reader *nodeReader) {
+	if a.reading.width == 0 || reader.countSilence() < min(a.patienceWith(reader), drainAfterEnd) {
+		return
+	}
+	a.regroup(ctx, 0)
+	for _, node := range a.order {
+		node.silent = 0
 	}
 }
 

@@ -19,7 +19,7 @@ func TestNoAgentCountsAsSilentWhileAnotherSaysSomething(t *testing.T) {
 	for range 3 * looks {
 		busy.contact.came()
 		busy.contact.waits()
-		a.settle()
+		a.settle(t.Context())
 	}
 	if quiet.done {
 		t.Fatal("an agent was given up while output of another came")
@@ -28,7 +28,7 @@ func TestNoAgentCountsAsSilentWhileAnotherSaysSomething(t *testing.T) {
 		if quiet.done {
 			t.Fatalf("given up after %d looks at which nothing came, not %d", i, looks)
 		}
-		a.settle()
+		a.settle(t.Context())
 	}
 	if !quiet.done || !busy.done && busy.silent == 0 {
 		t.Error("a silent agent is waited for without end")
@@ -37,7 +37,7 @@ func TestNoAgentCountsAsSilentWhileAnotherSaysSomething(t *testing.T) {
 	close(leaving)
 	a.options.Leaving, a.nodes = leaving, map[string]*nodeReader{"n3": reader("n3")}
 	for range int(drainLeaving/drainLook) + 1 { // at the first look fewer agents have said something
-		a.settle()
+		a.settle(t.Context())
 	}
 	if !a.nodes["n3"].done {
 		t.Error("a reader that was told to end waits for a silent agent as long as any other")

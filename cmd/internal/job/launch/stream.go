@@ -3,10 +3,7 @@ package launch
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"slices"
-	"sync"
 
 	"connectrpc.com/connect/v2"
 
@@ -22,13 +19,16 @@ type source struct {
 	stream nodev1.OutputStream
 }
 
-// read copies the output of one node until the exits of its tasks are known.
+// read copies the output of one node, without relays, until the exits of its tasks are known.
 func (a *attachment) read(ctx context.Context, reader *nodeReader) {
-	offsets := a.skipped(reader)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(reader.dropped, cancel)()
+	reader.isRelayed.Store(false)
 	retry := wake.NewBackoff(retryFirst, retryMost)
 	for ctx.Err() == nil {
 		placed := a.placing.Err() != nil
-		exits, progress, err := a.readOnce(ctx, reader, offsets)
+		exits, progress, err := a.readOnce(ctx, reader)
 		// A lease keeper listens only while its agent is away, so its absence would hide why the agent cannot be reached.
 		if isKeeperAbsent := reader.atKeeper.Load() && !progress && err != nil && errdetail.Of(err) == nil; isKeeperAbsent {
 			reader.contact.waits()
@@ -36,8 +36,7 @@ func (a *attachment) read(ctx context.Context, reader *nodeReader) {
 			reader.contact.broke(err)
 		}
 		switch {
-		case exits != nil && !placed && !reader.started.Load() && (exits[0].GetEndedBySupervisor() || unprepared(exits[0])):
-			// Another node may take the place of this one, or this one prepare again beside another.
+		case exits != nil && !placed && reader.mayPrepareAgain(exits):
 			wake.Sleep(a.placing, retry.NextBackOff())
 			continue
 		case exits != nil:
@@ -59,13 +58,19 @@ func (a *attachment) read(ctx context.Context, reader *nodeReader) {
 	}
 }
 
+// mayPrepareAgain reports whether exits are not final while the step is being placed: another node may take the place of this
+// one, or this one prepare again beside another.
+func (r *nodeReader) mayPrepareAgain(exits []*apiv1.TaskExit) bool {
+	return !r.started.Load() && (exits[0].GetEndedBySupervisor() || unprepared(exits[0]))
+}
+
 // beyond is an offset that no output reaches: a stream read from there sends nothing but its end.
 const beyond = uint64(1) << 62
 
 // skipped are the offsets to begin at: beyond everything for streams that nobody wants to see.
-func (a *attachment) skipped(reader *nodeReader) map[source]uint64 {
+func (a *attachment) skipped(ranks []uint32) map[source]uint64 {
 	offsets := map[source]uint64{}
-	for _, rank := range reader.ranks {
+	for _, rank := range ranks {
 		for _, stream := range []nodev1.OutputStream{nodev1.OutputStream_OUTPUT_STREAM_STDOUT, nodev1.OutputStream_OUTPUT_STREAM_STDERR} {
 			if at := (source{rank, stream}); !a.wanted(at) {
 				offsets[at] = beyond
@@ -75,15 +80,24 @@ func (a *attachment) skipped(reader *nodeReader) map[source]uint64 {
 	return offsets
 }
 
+func (a *attachment) readRequest() *nodev1.ReadOutputRequest {
+	return &nodev1.ReadOutputRequest{
+		JobId: a.options.Job, Attempt: a.options.Attempt, StepId: a.options.Step, Follow: true, Launcher: a.options.Launcher,
+	}
+}
+
+func (r *nodeReader) listOffsets() []*nodev1.OutputOffset {
+	var list []*nodev1.OutputOffset
+	for at, offset := range r.offsets {
+		list = append(list, &nodev1.OutputOffset{Rank: at.rank, Stream: at.stream, Offset: offset})
+	}
+	return list
+}
+
 // readOnce follows one connection. It returns the exits when they came, and whether anything came at all.
-func (a *attachment) readOnce(ctx context.Context, reader *nodeReader, offsets map[source]uint64) (exits []*apiv1.TaskExit, progress bool, err error) {
-	request := &nodev1.ReadOutputRequest{
-		JobId: a.options.Job, Attempt: a.options.Attempt, StepId: a.options.Step,
-		Follow: true, Launcher: a.options.Launcher, WaitMs: uint32(stepWait.Milliseconds()),
-	}
-	for at, offset := range offsets {
-		request.Offsets = append(request.Offsets, &nodev1.OutputOffset{Rank: at.rank, Stream: at.stream, Offset: offset})
-	}
+func (a *attachment) readOnce(ctx context.Context, reader *nodeReader) (exits []*apiv1.TaskExit, progress bool, err error) {
+	request := a.readRequest()
+	request.Offsets, request.WaitMs = reader.listOffsets(), uint32(stepWait.Milliseconds())
 	stream, err := a.cluster.Node(reader.address()).ReadOutput(ctx, request)
 	if err != nil {
 		return nil, false, err
@@ -99,32 +113,39 @@ func (a *attachment) readOnce(ctx context.Context, reader *nodeReader, offsets m
 			return nil, progress, err
 		}
 		progress = true
-		reader.contact.came()
-		switch {
-		case len(piece.GetExits()) > 0:
-			return piece.GetExits(), true, nil
-		case piece.GetStarted():
-			a.options.Trace.Mark("started on " + reader.share.GetNode())
-			reader.started.Store(true)
-			a.started()
-			a.tell(ctx, event{reader: reader, started: true})
-			continue
-		case len(piece.GetEnded()) > 0:
-			a.tell(ctx, event{reader: reader, ended: piece.GetEnded()})
-			continue
+		if exits := a.receive(ctx, reader, piece); exits != nil {
+			return exits, true, nil
 		}
-		a.started()
-		a.print(reader, piece, offsets)
 	}
 }
 
+// receive takes one message of a node. It returns the exits of all the node's tasks, if the message has them.
+func (a *attachment) receive(ctx context.Context, reader *nodeReader, piece *nodev1.ReadOutputResponse) []*apiv1.TaskExit {
+	reader.contact.came()
+	switch {
+	case len(piece.GetExits()) > 0:
+		return piece.GetExits()
+	case piece.GetStarted():
+		a.options.Trace.Mark("started on " + reader.share.GetNode())
+		reader.started.Store(true)
+		a.started()
+		a.tell(ctx, event{reader: reader, started: true})
+	case len(piece.GetEnded()) > 0:
+		a.tell(ctx, event{reader: reader, ended: piece.GetEnded()})
+	default:
+		a.started()
+		a.print(reader, piece)
+	}
+	return nil
+}
+
 // print writes a piece, less what was written before, and moves the offset.
-func (a *attachment) print(reader *nodeReader, piece *nodev1.ReadOutputResponse, offsets map[source]uint64) {
+func (a *attachment) print(reader *nodeReader, piece *nodev1.ReadOutputResponse) {
 	at := source{rank: piece.GetRank(), stream: piece.GetStream()}
 	if !a.wanted(at) {
 		return
 	}
-	data, have := piece.GetData(), offsets[at]
+	data, have := piece.GetData(), reader.offsets[at]
 	switch begin := piece.GetOffset(); {
 	case begin > have && have == 0 && !a.options.Launcher:
 		a.printer.message("task %d: the first %d bytes of output were delivered to srun and are not kept on the node", at.rank, begin)
@@ -139,7 +160,7 @@ func (a *attachment) print(reader *nodeReader, piece *nodev1.ReadOutputResponse,
 		data = data[have-begin:]
 	}
 	if end := piece.GetOffset() + uint64(len(piece.GetData())); end > have {
-		offsets[at] = end
+		reader.offsets[at] = end
 	}
 	a.printer.write(at, data)
 	if piece.GetEnd() {
@@ -163,80 +184,4 @@ func refused(err error) bool {
 		return true
 	}
 	return false
-}
-
-// feed sends stdin to the tasks, a piece at a time; the next is read when all nodes have taken the one before.
-func (a *attachment) feed(ctx context.Context) {
-	buffer := make([]byte, inputPiece)
-	offset := uint64(0)
-	isTerminal := OpenTerminal(a.options.Stdin) != nil
-	for ctx.Err() == nil {
-		n, err := readInput(ctx, a.options.Stdin, buffer)
-		if isInputFailure(err) && !isTerminal && ctx.Err() == nil {
-			a.tell(ctx, event{err: fmt.Errorf("%w: %w", ErrInput, err)})
-			return
-		}
-		if n > 0 || err != nil {
-			a.targetsMu.Lock()
-			targets := slices.Clone(a.targets)
-			a.targetsMu.Unlock()
-			var group sync.WaitGroup
-			for _, node := range targets {
-				group.Go(func() { a.input(ctx, node, offset, buffer[:n], err != nil) })
-			}
-			group.Wait()
-			offset += uint64(n)
-		}
-		if err != nil {
-			return
-		}
-	}
-}
-
-// input gives one piece to one node, again and again until it is taken, refused, or the attachment ends.
-func (a *attachment) input(ctx context.Context, node *nodeReader, offset uint64, data []byte, end bool) {
-	if len(data) > 0 {
-		node.unanswered.Store(&inputByte{offset, data[0]})
-	}
-	retry := wake.NewBackoff(retryFirst, retryMost)
-	for ctx.Err() == nil {
-		if a.offerInput(ctx, node, offset, data, end) {
-			node.unanswered.Store(nil)
-			return
-		}
-		wake.Sleep(ctx, retry.NextBackOff())
-	}
-}
-
-// offerInput reports whether the node has answered for good: the piece is taken or refused, or its tasks have ended.
-func (a *attachment) offerInput(ctx context.Context, node *nodeReader, offset uint64, data []byte, end bool) bool {
-	_, err := a.cluster.Node(node.address()).WriteInput(ctx, &nodev1.WriteInputRequest{
-		JobId: a.options.Job, Attempt: a.options.Attempt, StepId: a.options.Step, Offset: offset, Data: data, End: end,
-	})
-	isCut := connect.CodeOf(err) == connect.CodeDataLoss
-	if isCut && !a.inputCut.Swap(true) {
-		a.printer.message("error: %s", errdetail.Sentence(err))
-	}
-	return err == nil || isCut || refused(err) || connect.CodeOf(err) == connect.CodeFailedPrecondition
-}
-
-// inputByte is one byte of stdin, and its position.
-type inputByte struct {
-	offset uint64
-	value  byte
-}
-
-// askIfInputWasCut offers the start of each unanswered piece once more, when the tasks have ended. After an outage
-// their exits can arrive before the feeder's next try, and tasks that got only a part of their input may have
-// succeeded.
-func (a *attachment) askIfInputWasCut(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, drainAfterEnd)
-	defer cancel()
-	var group sync.WaitGroup
-	for _, node := range a.nodes {
-		if first := node.unanswered.Load(); first != nil && len(node.exits) > 0 {
-			group.Go(func() { a.offerInput(ctx, node, first.offset, []byte{first.value}, false) })
-		}
-	}
-	group.Wait()
 }

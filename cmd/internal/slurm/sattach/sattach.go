@@ -154,7 +154,8 @@ func (a *attach) follow(ctx context.Context, cluster session.Cluster, answer *ap
 	options := launch.Options{
 		Program: s.Program, Job: step.GetJobId(), Attempt: step.GetAttempt(), Step: step.GetId(), Label: a.options.Has("label"),
 		Stdout: s.Stdout, Stderr: s.Stderr, OnlyStdout: a.out, OnlyStderr: a.err, Quiet: a.options.Has("quiet"), StdinRank: -1,
-		Created: step, Shares: answer.GetShares(), Unbuffered: step.GetSpec().GetTaskOptions().GetPty(),
+		Created: step, Shares: answer.GetShares(), TreeWidth: answer.GetTreeWidth(), IsGuest: true,
+		Unbuffered: step.GetSpec().GetTaskOptions().GetPty(),
 	}
 	if code, ok := a.streams(step, &options); !ok {
 		return code
@@ -167,7 +168,7 @@ func (a *attach) follow(ctx context.Context, cluster session.Cluster, answer *ap
 		defer silence()
 		options.Resized = resized
 	}
-	outcome, err := launch.Attach(ctx, newOnward(launch.WithNodes(cluster)), options)
+	outcome, err := launch.Attach(ctx, launch.WithNodes(cluster), options)
 	options.Terminal.Restore()
 	var left detached
 	switch {

@@ -67,7 +67,7 @@ func (q *queue) serve(ctx context.Context) int {
 		}
 		r.trace.Mark("step known")
 		r.trace.At("committed: placement", step.GetStep().GetCreateTime().AsTime())
-		outcome, err := r.follow(ctx, q.cluster, step.GetStep(), step.GetShares(), true)
+		outcome, err := r.follow(ctx, q.cluster, step, true)
 		if err != nil {
 			r.runProgram(ctx, "epilog", r.epilog, step.GetStep())
 			return r.lost(err)

@@ -273,7 +273,7 @@ func (g *groupSet) runOnce(ctx context.Context, group *apiv1.StepGroup, signals 
 	}
 	g.countSteps(1, false)
 	defer func() { g.countSteps(-1, step.GetState() == apiv1.StepState_STEP_STATE_COMPLETED) }()
-	outcome, err := r.follow(ctx, g.cluster, answer.GetStep(), answer.GetShares(), false)
+	outcome, err := r.follow(ctx, g.cluster, answer, false)
 	if err != nil {
 		return nil, r.lost(err)
 	}

@@ -51,7 +51,7 @@ func (r *run) step(ctx context.Context, cluster session.Cluster, whole bool) int
 	}
 	r.trace.Mark("step created")
 	step := answer.GetStep()
-	outcome, err := r.follow(ctx, cluster, step, answer.GetShares(), whole)
+	outcome, err := r.follow(ctx, cluster, answer, whole)
 	r.runProgram(ctx, "epilog", r.epilog, step)
 	if err != nil {
 		return r.lost(err)
@@ -192,8 +192,16 @@ func ends(heard os.Signal) bool {
 	return false
 }
 
+// placedStep is the answer of CreateStep or GetStep.
+type placedStep interface {
+	GetStep() *apiv1.Step
+	GetShares() []*apiv1.NodeShare
+	GetTreeWidth() uint32
+}
+
 // follow attaches until the step's end, with signals handled. whole tells that the job is srun's own.
-func (r *run) follow(ctx context.Context, cluster session.Cluster, step *apiv1.Step, shares []*apiv1.NodeShare, whole bool) (launch.Outcome, error) {
+func (r *run) follow(ctx context.Context, cluster session.Cluster, placed placedStep, whole bool) (launch.Outcome, error) {
+	step, shares := placed.GetStep(), placed.GetShares()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if r.options.Has("verbose") {
@@ -217,7 +225,7 @@ func (r *run) follow(ctx context.Context, cluster session.Cluster, step *apiv1.S
 		NoStdout: r.streams.noStdout, NoStderr: r.streams.noStderr, OnlyStdout: r.streams.onlyStdout, OnlyStderr: r.streams.onlyStderr,
 		TaskOutput: f.ofTask, Unbuffered: r.options.Has("unbuffered"), HideImageProgress: r.options.Has("quiet"),
 		Launcher: true, Created: step, Shares: shares, Trace: r.trace, Progress: &r.progress, Abandon: abandoned, Leaving: leaving,
-		IsEndedByCaller: control.isOwnDecision.Load,
+		IsEndedByCaller: control.isOwnDecision.Load, TreeWidth: placed.GetTreeWidth(),
 	}
 	if r.streams.stdin {
 		options.Stdin = f.stdin

@@ -451,7 +451,7 @@ func commandRows() []row {
 			help: "start when all nodes are ready", harmless: "a job never starts before every node is ready"},
 		{name: "msg-timeout", meta: "SECONDS", commands: Srun, help: "timeout for messages to nodes", harmless: "srun retries until it gets an answer"},
 		{name: "threads", short: 'T', meta: "N", commands: Srun, env: "SLURM_THREADS", help: "threads of srun itself", harmless: "srun reads all nodes at once"},
-		{name: "treewidth", meta: "N", commands: Srun, env: "SLURM_TREE_WIDTH", help: "fan-out of message trees", harmless: "srun connects to each node directly"},
+		{name: "treewidth", meta: "N", commands: Srun, env: "SLURM_TREE_WIDTH", help: "fan-out of message trees", harmless: "the cluster's tree_width applies"},
 		{name: "quiet", short: 'Q', commands: slurmCommands, scope: everywhere, help: "print only errors"},
 		{name: "verbose", short: 'v', commands: slurmCommands, scope: everywhere, env: "*_DEBUG", help: "list the options in force, and print more detail"},
 		{name: "version", short: 'V', commands: slurmCommands, help: "print the Slurm version that Muster is compatible with"},

@@ -2709,6 +2709,8 @@ type Settings struct {
 	RequeueOnRequest bool `protobuf:"varint,640,opt,name=requeue_on_request,json=requeueOnRequest,proto3" json:"requeue_on_request,omitempty"`
 	// Jobs get SLURM_KILL_BAD_EXIT=1 unless they set it, so that the first failed task ends a step of srun (feature level 12).
 	KillOnBadExit bool `protobuf:"varint,641,opt,name=kill_on_bad_exit,json=killOnBadExit,proto3" json:"kill_on_bad_exit,omitempty"`
+	// Most nodes that one process talks to for a step's output, input and PMI; default 32 (Slurm's TreeWidth; feature level 13).
+	TreeWidth uint32 `protobuf:"varint,680,opt,name=tree_width,json=treeWidth,proto3" json:"tree_width,omitempty"`
 	// Seconds without progress after which a job with auto_resume and fast steps is ended if it shows no work either. The warning comes
 	// after a third of them. 0 means 210 (feature level 11).
 	HangStillS uint32 `protobuf:"varint,66,opt,name=hang_still_s,json=hangStillS,proto3" json:"hang_still_s,omitempty"`
@@ -3216,6 +3218,13 @@ func (x *Settings) GetKillOnBadExit() bool {
 		return x.KillOnBadExit
 	}
 	return false
+}
+
+func (x *Settings) GetTreeWidth() uint32 {
+	if x != nil {
+		return x.TreeWidth
+	}
+	return 0
 }
 
 func (x *Settings) GetHangStillS() uint32 {
@@ -6295,7 +6304,7 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"autoResume\x12'\n" +
 	"\x0fenvironment_dir\x18\x19 \x01(\tR\x0eenvironmentDir\x12/\n" +
 	"\x13environment_version\x18\x1a \x01(\rR\x12environmentVersion\x12\x19\n" +
-	"\aobserve\x18\xf4\x03 \x01(\bR\aobserve\"\xa0\x19\n" +
+	"\aobserve\x18\xf4\x03 \x01(\bR\aobserve\"\xc0\x19\n" +
 	"\bSettings\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12&\n" +
 	"\x0ffence_window_ms\x18\x02 \x01(\rR\rfenceWindowMs\x12\"\n" +
@@ -6375,7 +6384,9 @@ const file_muster_api_v1_cluster_proto_rawDesc = "" +
 	"\frequeue_exit\x18@ \x03(\rR\vrequeueExit\x12*\n" +
 	"\x11requeue_exit_hold\x18A \x03(\rR\x0frequeueExitHold\x12-\n" +
 	"\x12requeue_on_request\x18\x80\x05 \x01(\bR\x10requeueOnRequest\x12(\n" +
-	"\x10kill_on_bad_exit\x18\x81\x05 \x01(\bR\rkillOnBadExit\x12 \n" +
+	"\x10kill_on_bad_exit\x18\x81\x05 \x01(\bR\rkillOnBadExit\x12\x1e\n" +
+	"\n" +
+	"tree_width\x18\xa8\x05 \x01(\rR\ttreeWidth\x12 \n" +
 	"\fhang_still_s\x18B \x01(\rR\n" +
 	"hangStillS\x12$\n" +
 	"\x0ehang_working_s\x18C \x01(\rR\fhangWorkingS\x12*\n" +

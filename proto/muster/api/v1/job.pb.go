@@ -6911,10 +6911,12 @@ type PreparedNode struct {
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	// Free port reserved for the rendezvous (MASTER_PORT).
 	Port uint32 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
-	// Port of the step's PMI server; only on the first node of a step that uses PMI.
+	// Port of the step's PMI server; only on the nodes of a step that have children in its PMI tree.
 	PmiPort uint32 `protobuf:"varint,4,opt,name=pmi_port,json=pmiPort,proto3" json:"pmi_port,omitempty"`
 	// Port on which the step's supervisor answers liveness probes; 0 if none.
-	AlivePort     uint32 `protobuf:"varint,5,opt,name=alive_port,json=alivePort,proto3" json:"alive_port,omitempty"`
+	AlivePort uint32 `protobuf:"varint,5,opt,name=alive_port,json=alivePort,proto3" json:"alive_port,omitempty"`
+	// Width of the step's PMI tree; only on its first node. 0 means that all nodes connect to the first (feature level 13).
+	PmiWidth      uint32 `protobuf:"varint,6,opt,name=pmi_width,json=pmiWidth,proto3" json:"pmi_width,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6981,6 +6983,13 @@ func (x *PreparedNode) GetPmiPort() uint32 {
 func (x *PreparedNode) GetAlivePort() uint32 {
 	if x != nil {
 		return x.AlivePort
+	}
+	return 0
+}
+
+func (x *PreparedNode) GetPmiWidth() uint32 {
+	if x != nil {
+		return x.PmiWidth
 	}
 	return 0
 }
@@ -11999,7 +12008,9 @@ type CreateStepResponse struct {
 	// Allocation on each node, in rank order.
 	Shares []*NodeShare `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty"`
 	// Revision at which it exists.
-	Revision      *Revision `protobuf:"bytes,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision *Revision `protobuf:"bytes,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Width of the tree of agents through which its output is read; 0 means that each node is called directly.
+	TreeWidth     uint32 `protobuf:"varint,4,opt,name=tree_width,json=treeWidth,proto3" json:"tree_width,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12056,6 +12067,13 @@ func (x *CreateStepResponse) GetRevision() *Revision {
 	return nil
 }
 
+func (x *CreateStepResponse) GetTreeWidth() uint32 {
+	if x != nil {
+		return x.TreeWidth
+	}
+	return 0
+}
+
 // GetStepRequest asks for one step, and can wait.
 type GetStepRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -12074,7 +12092,9 @@ type GetStepRequest struct {
 	WaitBeginMs uint32 `protobuf:"varint,6,opt,name=wait_begin_ms,json=waitBeginMs,proto3" json:"wait_begin_ms,omitempty"`
 	// With wait_end_ms: the notice from the previous answer. The call also returns when the notice differs. If unset, it waits only for
 	// the end.
-	SeenNotice    *string `protobuf:"bytes,7,opt,name=seen_notice,json=seenNotice,proto3,oneof" json:"seen_notice,omitempty"`
+	SeenNotice *string `protobuf:"bytes,7,opt,name=seen_notice,json=seenNotice,proto3,oneof" json:"seen_notice,omitempty"`
+	// With wait_end_ms: the call also returns when the step has started. The shares are left out while its nodes may still change.
+	AwaitStart    bool `protobuf:"varint,8,opt,name=await_start,json=awaitStart,proto3" json:"await_start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12159,6 +12179,13 @@ func (x *GetStepRequest) GetSeenNotice() string {
 	return ""
 }
 
+func (x *GetStepRequest) GetAwaitStart() bool {
+	if x != nil {
+		return x.AwaitStart
+	}
+	return false
+}
+
 // GetStepResponse has the step.
 type GetStepResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -12169,7 +12196,9 @@ type GetStepResponse struct {
 	// Revision and age of the answer.
 	Info *ReadInfo `protobuf:"bytes,3,opt,name=info,proto3" json:"info,omitempty"`
 	// Message for a waiting client: why the step is being ended, or which nodes are lost or silent. Empty if there is no problem.
-	Notice        string `protobuf:"bytes,4,opt,name=notice,proto3" json:"notice,omitempty"`
+	Notice string `protobuf:"bytes,4,opt,name=notice,proto3" json:"notice,omitempty"`
+	// As in CreateStepResponse.
+	TreeWidth     uint32 `protobuf:"varint,5,opt,name=tree_width,json=treeWidth,proto3" json:"tree_width,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12231,6 +12260,13 @@ func (x *GetStepResponse) GetNotice() string {
 		return x.Notice
 	}
 	return ""
+}
+
+func (x *GetStepResponse) GetTreeWidth() uint32 {
+	if x != nil {
+		return x.TreeWidth
+	}
+	return 0
 }
 
 // PublishOutputsRequest adds to the outputs of a running job. Outputs are small results for later stages, such as paths and scores.
@@ -15585,14 +15621,15 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x04mask\x18\x02 \x03(\x04R\x04mask\"U\n" +
 	"\tPlacement\x120\n" +
 	"\x06groups\x18\x01 \x03(\v2\x18.muster.api.v1.NodeGroupR\x06groups\x12\x16\n" +
-	"\x06epochs\x18\x02 \x03(\rR\x06epochs\"\x8a\x01\n" +
+	"\x06epochs\x18\x02 \x03(\rR\x06epochs\"\xa7\x01\n" +
 	"\fPreparedNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04port\x18\x03 \x01(\rR\x04port\x12\x19\n" +
 	"\bpmi_port\x18\x04 \x01(\rR\apmiPort\x12\x1d\n" +
 	"\n" +
-	"alive_port\x18\x05 \x01(\rR\talivePort\"\x9e\x02\n" +
+	"alive_port\x18\x05 \x01(\rR\talivePort\x12\x1b\n" +
+	"\tpmi_width\x18\x06 \x01(\rR\bpmiWidth\"\x9e\x02\n" +
 	"\vSignalOrder\x12\x18\n" +
 	"\aordinal\x18\x01 \x01(\rR\aordinal\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\rR\x06signal\x12\x17\n" +
@@ -16108,11 +16145,13 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\venvironment\x18\x04 \x01(\fR\venvironment\x12\x18\n" +
 	"\aattempt\x18\x05 \x01(\rR\aattempt\x12\x1d\n" +
 	"\n" +
-	"zero_umask\x18\x06 \x01(\bR\tzeroUmask\"\xa4\x01\n" +
+	"zero_umask\x18\x06 \x01(\bR\tzeroUmask\"\xc3\x01\n" +
 	"\x12CreateStepResponse\x12'\n" +
 	"\x04step\x18\x01 \x01(\v2\x13.muster.api.v1.StepR\x04step\x120\n" +
 	"\x06shares\x18\x02 \x03(\v2\x18.muster.api.v1.NodeShareR\x06shares\x123\n" +
-	"\brevision\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\"\x84\x02\n" +
+	"\brevision\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1d\n" +
+	"\n" +
+	"tree_width\x18\x04 \x01(\rR\ttreeWidth\"\xa5\x02\n" +
 	"\x0eGetStepRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x17\n" +
 	"\astep_id\x18\x02 \x01(\rR\x06stepId\x12\x18\n" +
@@ -16121,13 +16160,17 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vwait_end_ms\x18\x05 \x01(\rR\twaitEndMs\x12\"\n" +
 	"\rwait_begin_ms\x18\x06 \x01(\rR\vwaitBeginMs\x12$\n" +
 	"\vseen_notice\x18\a \x01(\tH\x00R\n" +
-	"seenNotice\x88\x01\x01B\x0e\n" +
-	"\f_seen_notice\"\xb1\x01\n" +
+	"seenNotice\x88\x01\x01\x12\x1f\n" +
+	"\vawait_start\x18\b \x01(\bR\n" +
+	"awaitStartB\x0e\n" +
+	"\f_seen_notice\"\xd0\x01\n" +
 	"\x0fGetStepResponse\x12'\n" +
 	"\x04step\x18\x01 \x01(\v2\x13.muster.api.v1.StepR\x04step\x120\n" +
 	"\x06shares\x18\x02 \x03(\v2\x18.muster.api.v1.NodeShareR\x06shares\x12+\n" +
 	"\x04info\x18\x03 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\x12\x16\n" +
-	"\x06notice\x18\x04 \x01(\tR\x06notice\"{\n" +
+	"\x06notice\x18\x04 \x01(\tR\x06notice\x12\x1d\n" +
+	"\n" +
+	"tree_width\x18\x05 \x01(\rR\ttreeWidth\"{\n" +
 	"\x15PublishOutputsRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x15\n" +

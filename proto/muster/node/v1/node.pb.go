@@ -197,6 +197,63 @@ func (TokenAudience) EnumDescriptor() ([]byte, []int) {
 	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{2}
 }
 
+// Result is the last event of a target.
+type FanOutEvent_Result int32
+
+const (
+	// The event has output.
+	FanOutEvent_RESULT_UNSPECIFIED FanOutEvent_Result = 0
+	// The call has succeeded, or the tasks take no more input.
+	FanOutEvent_RESULT_DONE FanOutEvent_Result = 1
+	// The node did not answer, or refused. A direct call tells why.
+	FanOutEvent_RESULT_FAILED FanOutEvent_Result = 2
+	// A relay above the node has failed, which says nothing about the node.
+	FanOutEvent_RESULT_UNREACHED FanOutEvent_Result = 3
+)
+
+// Enum value maps for FanOutEvent_Result.
+var (
+	FanOutEvent_Result_name = map[int32]string{
+		0: "RESULT_UNSPECIFIED",
+		1: "RESULT_DONE",
+		2: "RESULT_FAILED",
+		3: "RESULT_UNREACHED",
+	}
+	FanOutEvent_Result_value = map[string]int32{
+		"RESULT_UNSPECIFIED": 0,
+		"RESULT_DONE":        1,
+		"RESULT_FAILED":      2,
+		"RESULT_UNREACHED":   3,
+	}
+)
+
+func (x FanOutEvent_Result) Enum() *FanOutEvent_Result {
+	p := new(FanOutEvent_Result)
+	*p = x
+	return p
+}
+
+func (x FanOutEvent_Result) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FanOutEvent_Result) Descriptor() protoreflect.EnumDescriptor {
+	return file_muster_node_v1_node_proto_enumTypes[3].Descriptor()
+}
+
+func (FanOutEvent_Result) Type() protoreflect.EnumType {
+	return &file_muster_node_v1_node_proto_enumTypes[3]
+}
+
+func (x FanOutEvent_Result) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FanOutEvent_Result.Descriptor instead.
+func (FanOutEvent_Result) EnumDescriptor() ([]byte, []int) {
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{41, 0}
+}
+
 // JoinRequest introduces an agent. It is repeated until it is answered.
 type JoinRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -483,6 +540,8 @@ type ActualStep struct {
 	Port uint32 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
 	// Port at which its supervisor serves the process managers of the other nodes; 0 if it serves none.
 	PmiPort uint32 `protobuf:"varint,4,opt,name=pmi_port,json=pmiPort,proto3" json:"pmi_port,omitempty"`
+	// Width of the tree of process managers for which its supervisor is prepared; 0 if it knows only the star (feature level 13).
+	PmiWidth uint32 `protobuf:"varint,30,opt,name=pmi_width,json=pmiWidth,proto3" json:"pmi_width,omitempty"`
 	// Port at which its supervisor answers whoever asks whether the step is alive; 0 if it does not.
 	AlivePort uint32 `protobuf:"varint,5,opt,name=alive_port,json=alivePort,proto3" json:"alive_port,omitempty"`
 	// Why its tasks are being ended here though nobody ordered it: the controllers end the step on its other nodes, too. Unset otherwise.
@@ -548,6 +607,13 @@ func (x *ActualStep) GetPort() uint32 {
 func (x *ActualStep) GetPmiPort() uint32 {
 	if x != nil {
 		return x.PmiPort
+	}
+	return 0
+}
+
+func (x *ActualStep) GetPmiWidth() uint32 {
+	if x != nil {
+		return x.PmiWidth
 	}
 	return 0
 }
@@ -1505,6 +1571,10 @@ type DesiredStep struct {
 	MasterPort uint32 `protobuf:"varint,7,opt,name=master_port,json=masterPort,proto3" json:"master_port,omitempty"`
 	// Port of the process manager at the master address; 0 if there is none.
 	PmiPort uint32 `protobuf:"varint,8,opt,name=pmi_port,json=pmiPort,proto3" json:"pmi_port,omitempty"`
+	// Width of the tree of process managers; 0 means a star around the master address (feature level 13).
+	PmiWidth uint32 `protobuf:"varint,30,opt,name=pmi_width,json=pmiWidth,proto3" json:"pmi_width,omitempty"`
+	// With pmi_width: where the process manager of this node's parent listens (host:port); empty on the first node.
+	PmiParent string `protobuf:"bytes,31,opt,name=pmi_parent,json=pmiParent,proto3" json:"pmi_parent,omitempty"`
 	// Stands in for tasks_per_node, run-length folded, if the request had takes_folded_counts.
 	FoldedTasksPerNode string `protobuf:"bytes,9,opt,name=folded_tasks_per_node,json=foldedTasksPerNode,proto3" json:"folded_tasks_per_node,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -1595,6 +1665,20 @@ func (x *DesiredStep) GetPmiPort() uint32 {
 		return x.PmiPort
 	}
 	return 0
+}
+
+func (x *DesiredStep) GetPmiWidth() uint32 {
+	if x != nil {
+		return x.PmiWidth
+	}
+	return 0
+}
+
+func (x *DesiredStep) GetPmiParent() string {
+	if x != nil {
+		return x.PmiParent
+	}
+	return ""
 }
 
 func (x *DesiredStep) GetFoldedTasksPerNode() string {
@@ -4113,6 +4197,276 @@ func (x *HeartbeatResponse) GetNotice() *v1.Notice {
 	return nil
 }
 
+// FanOutRequest is a call for several nodes of a step.
+type FanOutRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The call.
+	//
+	// Types that are valid to be assigned to Call:
+	//
+	//	*FanOutRequest_Read
+	//	*FanOutRequest_Write
+	Call isFanOutRequest_Call `protobuf_oneof:"call"`
+	// The nodes. The first is the one that gets this request.
+	Targets []*FanOutTarget `protobuf:"bytes,3,rep,name=targets,proto3" json:"targets,omitempty"`
+	// Most nodes that one agent calls.
+	Width         uint32 `protobuf:"varint,4,opt,name=width,proto3" json:"width,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FanOutRequest) Reset() {
+	*x = FanOutRequest{}
+	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FanOutRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FanOutRequest) ProtoMessage() {}
+
+func (x *FanOutRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FanOutRequest.ProtoReflect.Descriptor instead.
+func (*FanOutRequest) Descriptor() ([]byte, []int) {
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *FanOutRequest) GetCall() isFanOutRequest_Call {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+func (x *FanOutRequest) GetRead() *ReadOutputRequest {
+	if x != nil {
+		if x, ok := x.Call.(*FanOutRequest_Read); ok {
+			return x.Read
+		}
+	}
+	return nil
+}
+
+func (x *FanOutRequest) GetWrite() *WriteInputRequest {
+	if x != nil {
+		if x, ok := x.Call.(*FanOutRequest_Write); ok {
+			return x.Write
+		}
+	}
+	return nil
+}
+
+func (x *FanOutRequest) GetTargets() []*FanOutTarget {
+	if x != nil {
+		return x.Targets
+	}
+	return nil
+}
+
+func (x *FanOutRequest) GetWidth() uint32 {
+	if x != nil {
+		return x.Width
+	}
+	return 0
+}
+
+type isFanOutRequest_Call interface {
+	isFanOutRequest_Call()
+}
+
+type FanOutRequest_Read struct {
+	// Each target has its own offsets.
+	Read *ReadOutputRequest `protobuf:"bytes,1,opt,name=read,proto3,oneof"`
+}
+
+type FanOutRequest_Write struct {
+	// The same piece for all targets.
+	Write *WriteInputRequest `protobuf:"bytes,2,opt,name=write,proto3,oneof"`
+}
+
+func (*FanOutRequest_Read) isFanOutRequest_Call() {}
+
+func (*FanOutRequest_Write) isFanOutRequest_Call() {}
+
+// FanOutTarget is one node of a FanOutRequest.
+type FanOutTarget struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Address of its agent.
+	Address string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	// ReadOutputRequest.offsets for this node.
+	Offsets       []*OutputOffset `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FanOutTarget) Reset() {
+	*x = FanOutTarget{}
+	mi := &file_muster_node_v1_node_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FanOutTarget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FanOutTarget) ProtoMessage() {}
+
+func (x *FanOutTarget) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_node_v1_node_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FanOutTarget.ProtoReflect.Descriptor instead.
+func (*FanOutTarget) Descriptor() ([]byte, []int) {
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *FanOutTarget) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *FanOutTarget) GetOffsets() []*OutputOffset {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+// FanOutResponse has events of several targets. Those of one target keep their order.
+type FanOutResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The events.
+	Events        []*FanOutEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FanOutResponse) Reset() {
+	*x = FanOutResponse{}
+	mi := &file_muster_node_v1_node_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FanOutResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FanOutResponse) ProtoMessage() {}
+
+func (x *FanOutResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_node_v1_node_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FanOutResponse.ProtoReflect.Descriptor instead.
+func (*FanOutResponse) Descriptor() ([]byte, []int) {
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *FanOutResponse) GetEvents() []*FanOutEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+// FanOutEvent is a piece of one target's output, or the result of its call.
+type FanOutEvent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Index in FanOutRequest.targets.
+	Target uint32 `protobuf:"varint,1,opt,name=target,proto3" json:"target,omitempty"`
+	// A response of ReadOutput.
+	Output *ReadOutputResponse `protobuf:"bytes,2,opt,name=output,proto3" json:"output,omitempty"`
+	// How the call has ended.
+	Result        FanOutEvent_Result `protobuf:"varint,3,opt,name=result,proto3,enum=muster.node.v1.FanOutEvent_Result" json:"result,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FanOutEvent) Reset() {
+	*x = FanOutEvent{}
+	mi := &file_muster_node_v1_node_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FanOutEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FanOutEvent) ProtoMessage() {}
+
+func (x *FanOutEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_node_v1_node_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FanOutEvent.ProtoReflect.Descriptor instead.
+func (*FanOutEvent) Descriptor() ([]byte, []int) {
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *FanOutEvent) GetTarget() uint32 {
+	if x != nil {
+		return x.Target
+	}
+	return 0
+}
+
+func (x *FanOutEvent) GetOutput() *ReadOutputResponse {
+	if x != nil {
+		return x.Output
+	}
+	return nil
+}
+
+func (x *FanOutEvent) GetResult() FanOutEvent_Result {
+	if x != nil {
+		return x.Result
+	}
+	return FanOutEvent_RESULT_UNSPECIFIED
+}
+
 // VouchRequest asks the local agent who the caller is.
 type VouchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4122,7 +4476,7 @@ type VouchRequest struct {
 
 func (x *VouchRequest) Reset() {
 	*x = VouchRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	mi := &file_muster_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4134,7 +4488,7 @@ func (x *VouchRequest) String() string {
 func (*VouchRequest) ProtoMessage() {}
 
 func (x *VouchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	mi := &file_muster_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4147,7 +4501,7 @@ func (x *VouchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchRequest.ProtoReflect.Descriptor instead.
 func (*VouchRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 // VouchResponse is all a client needs to talk to the cluster.
@@ -4175,7 +4529,7 @@ type VouchResponse struct {
 
 func (x *VouchResponse) Reset() {
 	*x = VouchResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[39]
+	mi := &file_muster_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4187,7 +4541,7 @@ func (x *VouchResponse) String() string {
 func (*VouchResponse) ProtoMessage() {}
 
 func (x *VouchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[39]
+	mi := &file_muster_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4200,7 +4554,7 @@ func (x *VouchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchResponse.ProtoReflect.Descriptor instead.
 func (*VouchResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *VouchResponse) GetToken() string {
@@ -4284,7 +4638,7 @@ type UserToken struct {
 
 func (x *UserToken) Reset() {
 	*x = UserToken{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[40]
+	mi := &file_muster_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4296,7 +4650,7 @@ func (x *UserToken) String() string {
 func (*UserToken) ProtoMessage() {}
 
 func (x *UserToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[40]
+	mi := &file_muster_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4309,7 +4663,7 @@ func (x *UserToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserToken.ProtoReflect.Descriptor instead.
 func (*UserToken) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UserToken) GetUid() uint32 {
@@ -4383,7 +4737,7 @@ type SignedToken struct {
 
 func (x *SignedToken) Reset() {
 	*x = SignedToken{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[41]
+	mi := &file_muster_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4395,7 +4749,7 @@ func (x *SignedToken) String() string {
 func (*SignedToken) ProtoMessage() {}
 
 func (x *SignedToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[41]
+	mi := &file_muster_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4408,7 +4762,7 @@ func (x *SignedToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedToken.ProtoReflect.Descriptor instead.
 func (*SignedToken) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SignedToken) GetToken() []byte {
@@ -4443,7 +4797,7 @@ type SyncsRequest struct {
 
 func (x *SyncsRequest) Reset() {
 	*x = SyncsRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[42]
+	mi := &file_muster_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4455,7 +4809,7 @@ func (x *SyncsRequest) String() string {
 func (*SyncsRequest) ProtoMessage() {}
 
 func (x *SyncsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[42]
+	mi := &file_muster_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4468,7 +4822,7 @@ func (x *SyncsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncsRequest.ProtoReflect.Descriptor instead.
 func (*SyncsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SyncsRequest) GetSync() *SyncRequest {
@@ -4491,7 +4845,7 @@ type SyncsResponse struct {
 
 func (x *SyncsResponse) Reset() {
 	*x = SyncsResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[43]
+	mi := &file_muster_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4503,7 +4857,7 @@ func (x *SyncsResponse) String() string {
 func (*SyncsResponse) ProtoMessage() {}
 
 func (x *SyncsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[43]
+	mi := &file_muster_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4516,7 +4870,7 @@ func (x *SyncsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncsResponse.ProtoReflect.Descriptor instead.
 func (*SyncsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SyncsResponse) GetSync() *SyncResponse {
@@ -4561,13 +4915,14 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\bposition\x18\b \x01(\v2\x17.muster.log.v1.PositionR\bposition\x12#\n" +
 	"\rfeature_level\x18\t \x01(\rR\ffeatureLevel\x12\x16\n" +
 	"\x06reboot\x18\n" +
-	" \x01(\bR\x06reboot\"\x83\x02\n" +
+	" \x01(\bR\x06reboot\"\xa0\x02\n" +
 	"\n" +
 	"ActualStep\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\rR\x06stepId\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.muster.node.v1.WorkStateR\x05state\x12\x12\n" +
 	"\x04port\x18\x03 \x01(\rR\x04port\x12\x19\n" +
-	"\bpmi_port\x18\x04 \x01(\rR\apmiPort\x12\x1d\n" +
+	"\bpmi_port\x18\x04 \x01(\rR\apmiPort\x12\x1b\n" +
+	"\tpmi_width\x18\x1e \x01(\rR\bpmiWidth\x12\x1d\n" +
 	"\n" +
 	"alive_port\x18\x05 \x01(\rR\talivePort\x125\n" +
 	"\afailure\x18\x06 \x01(\v2\x1b.muster.node.v1.StepFailureR\afailure\x12&\n" +
@@ -4653,7 +5008,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05Grant\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12&\n" +
-	"\x0ffence_window_ms\x18\x03 \x01(\rR\rfenceWindowMs\"\xd6\x02\n" +
+	"\x0ffence_window_ms\x18\x03 \x01(\rR\rfenceWindowMs\"\x92\x03\n" +
 	"\vDesiredStep\x12'\n" +
 	"\x04step\x18\x01 \x01(\v2\x13.muster.api.v1.StepR\x04step\x12-\n" +
 	"\x04want\x18\x02 \x01(\x0e2\x19.muster.node.v1.WorkStateR\x04want\x12\x1d\n" +
@@ -4664,7 +5019,10 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x0emaster_address\x18\x06 \x01(\tR\rmasterAddress\x12\x1f\n" +
 	"\vmaster_port\x18\a \x01(\rR\n" +
 	"masterPort\x12\x19\n" +
-	"\bpmi_port\x18\b \x01(\rR\apmiPort\x121\n" +
+	"\bpmi_port\x18\b \x01(\rR\apmiPort\x12\x1b\n" +
+	"\tpmi_width\x18\x1e \x01(\rR\bpmiWidth\x12\x1d\n" +
+	"\n" +
+	"pmi_parent\x18\x1f \x01(\tR\tpmiParent\x121\n" +
 	"\x15folded_tasks_per_node\x18\t \x01(\tR\x12foldedTasksPerNode\"\x96\x01\n" +
 	"\x10DesiredComponent\x12\x1b\n" +
 	"\tnode_list\x18\x01 \x01(\tR\bnodeList\x12\"\n" +
@@ -4904,7 +5262,27 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05_lossB\x0e\n" +
 	"\f_loaded_step\"B\n" +
 	"\x11HeartbeatResponse\x12-\n" +
-	"\x06notice\x18\x01 \x01(\v2\x15.muster.api.v1.NoticeR\x06notice\"\x0e\n" +
+	"\x06notice\x18\x01 \x01(\v2\x15.muster.api.v1.NoticeR\x06notice\"\xd9\x01\n" +
+	"\rFanOutRequest\x127\n" +
+	"\x04read\x18\x01 \x01(\v2!.muster.node.v1.ReadOutputRequestH\x00R\x04read\x129\n" +
+	"\x05write\x18\x02 \x01(\v2!.muster.node.v1.WriteInputRequestH\x00R\x05write\x126\n" +
+	"\atargets\x18\x03 \x03(\v2\x1c.muster.node.v1.FanOutTargetR\atargets\x12\x14\n" +
+	"\x05width\x18\x04 \x01(\rR\x05widthB\x06\n" +
+	"\x04call\"`\n" +
+	"\fFanOutTarget\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x126\n" +
+	"\aoffsets\x18\x02 \x03(\v2\x1c.muster.node.v1.OutputOffsetR\aoffsets\"E\n" +
+	"\x0eFanOutResponse\x123\n" +
+	"\x06events\x18\x01 \x03(\v2\x1b.muster.node.v1.FanOutEventR\x06events\"\xf9\x01\n" +
+	"\vFanOutEvent\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\rR\x06target\x12:\n" +
+	"\x06output\x18\x02 \x01(\v2\".muster.node.v1.ReadOutputResponseR\x06output\x12:\n" +
+	"\x06result\x18\x03 \x01(\x0e2\".muster.node.v1.FanOutEvent.ResultR\x06result\"Z\n" +
+	"\x06Result\x12\x16\n" +
+	"\x12RESULT_UNSPECIFIED\x10\x00\x12\x0f\n" +
+	"\vRESULT_DONE\x10\x01\x12\x11\n" +
+	"\rRESULT_FAILED\x10\x02\x12\x14\n" +
+	"\x10RESULT_UNREACHED\x10\x03\"\x0e\n" +
 	"\fVouchRequest\"\x9f\x02\n" +
 	"\rVouchResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x124\n" +
@@ -4956,7 +5334,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\vPeerService\x12D\n" +
 	"\x05Lease\x12\x1c.muster.node.v1.LeaseRequest\x1a\x1d.muster.node.v1.LeaseResponse2c\n" +
 	"\x0fProgressService\x12P\n" +
-	"\tHeartbeat\x12 .muster.node.v1.HeartbeatRequest\x1a!.muster.node.v1.HeartbeatResponse2\xfe\x03\n" +
+	"\tHeartbeat\x12 .muster.node.v1.HeartbeatRequest\x1a!.muster.node.v1.HeartbeatResponse2\xc9\x04\n" +
 	"\vNodeService\x12U\n" +
 	"\n" +
 	"ReadOutput\x12!.muster.node.v1.ReadOutputRequest\x1a\".muster.node.v1.ReadOutputResponse0\x01\x12S\n" +
@@ -4965,7 +5343,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x06Status\x12\x1d.muster.node.v1.StatusRequest\x1a\x1e.muster.node.v1.StatusResponse\x12_\n" +
 	"\x0eResizeTerminal\x12%.muster.node.v1.ResizeTerminalRequest\x1a&.muster.node.v1.ResizeTerminalResponse\x12J\n" +
 	"\aPutFile\x12\x1e.muster.node.v1.PutFileRequest\x1a\x1f.muster.node.v1.PutFileResponse\x12M\n" +
-	"\bGetUsage\x12\x1f.muster.node.v1.GetUsageRequest\x1a .muster.node.v1.GetUsageResponse2T\n" +
+	"\bGetUsage\x12\x1f.muster.node.v1.GetUsageRequest\x1a .muster.node.v1.GetUsageResponse\x12I\n" +
+	"\x06FanOut\x12\x1d.muster.node.v1.FanOutRequest\x1a\x1e.muster.node.v1.FanOutResponse0\x012T\n" +
 	"\fVouchService\x12D\n" +
 	"\x05Vouch\x12\x1c.muster.node.v1.VouchRequest\x1a\x1d.muster.node.v1.VouchResponseB:Z8github.com/muster-hpc/muster/proto/muster/node/v1;nodev1b\x06proto3"
 
@@ -4981,218 +5360,232 @@ func file_muster_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_muster_node_v1_node_proto_rawDescData
 }
 
-var file_muster_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_muster_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_muster_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_muster_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_muster_node_v1_node_proto_goTypes = []any{
 	(WorkState)(0),                 // 0: muster.node.v1.WorkState
 	(OutputStream)(0),              // 1: muster.node.v1.OutputStream
 	(TokenAudience)(0),             // 2: muster.node.v1.TokenAudience
-	(*JoinRequest)(nil),            // 3: muster.node.v1.JoinRequest
-	(*RebootFailure)(nil),          // 4: muster.node.v1.RebootFailure
-	(*JoinResponse)(nil),           // 5: muster.node.v1.JoinResponse
-	(*ActualStep)(nil),             // 6: muster.node.v1.ActualStep
-	(*StepFailure)(nil),            // 7: muster.node.v1.StepFailure
-	(*ActualAttempt)(nil),          // 8: muster.node.v1.ActualAttempt
-	(*PeerQuestion)(nil),           // 9: muster.node.v1.PeerQuestion
-	(*PeerFinding)(nil),            // 10: muster.node.v1.PeerFinding
-	(*PeerBook)(nil),               // 11: muster.node.v1.PeerBook
-	(*Peer)(nil),                   // 12: muster.node.v1.Peer
-	(*SyncRequest)(nil),            // 13: muster.node.v1.SyncRequest
-	(*Activity)(nil),               // 14: muster.node.v1.Activity
-	(*Grant)(nil),                  // 15: muster.node.v1.Grant
-	(*DesiredStep)(nil),            // 16: muster.node.v1.DesiredStep
-	(*DesiredComponent)(nil),       // 17: muster.node.v1.DesiredComponent
-	(*DesiredPairTest)(nil),        // 18: muster.node.v1.DesiredPairTest
-	(*DesiredAttempt)(nil),         // 19: muster.node.v1.DesiredAttempt
-	(*DesiredWatch)(nil),           // 20: muster.node.v1.DesiredWatch
-	(*DesiredRetention)(nil),       // 21: muster.node.v1.DesiredRetention
-	(*SyncResponse)(nil),           // 22: muster.node.v1.SyncResponse
-	(*ReadOutputRequest)(nil),      // 23: muster.node.v1.ReadOutputRequest
-	(*OutputOffset)(nil),           // 24: muster.node.v1.OutputOffset
-	(*ReadOutputResponse)(nil),     // 25: muster.node.v1.ReadOutputResponse
-	(*WriteInputRequest)(nil),      // 26: muster.node.v1.WriteInputRequest
-	(*WriteInputResponse)(nil),     // 27: muster.node.v1.WriteInputResponse
-	(*StatusRequest)(nil),          // 28: muster.node.v1.StatusRequest
-	(*StatusResponse)(nil),         // 29: muster.node.v1.StatusResponse
-	(*ResizeTerminalRequest)(nil),  // 30: muster.node.v1.ResizeTerminalRequest
-	(*ResizeTerminalResponse)(nil), // 31: muster.node.v1.ResizeTerminalResponse
-	(*PutFileRequest)(nil),         // 32: muster.node.v1.PutFileRequest
-	(*PutFileResponse)(nil),        // 33: muster.node.v1.PutFileResponse
-	(*GetUsageRequest)(nil),        // 34: muster.node.v1.GetUsageRequest
-	(*TaskUsage)(nil),              // 35: muster.node.v1.TaskUsage
-	(*GetUsageResponse)(nil),       // 36: muster.node.v1.GetUsageResponse
-	(*LeaseRequest)(nil),           // 37: muster.node.v1.LeaseRequest
-	(*LeaseResponse)(nil),          // 38: muster.node.v1.LeaseResponse
-	(*HeartbeatRequest)(nil),       // 39: muster.node.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 40: muster.node.v1.HeartbeatResponse
-	(*VouchRequest)(nil),           // 41: muster.node.v1.VouchRequest
-	(*VouchResponse)(nil),          // 42: muster.node.v1.VouchResponse
-	(*UserToken)(nil),              // 43: muster.node.v1.UserToken
-	(*SignedToken)(nil),            // 44: muster.node.v1.SignedToken
-	(*SyncsRequest)(nil),           // 45: muster.node.v1.SyncsRequest
-	(*SyncsResponse)(nil),          // 46: muster.node.v1.SyncsResponse
-	(*v1.NodeSpec)(nil),            // 47: muster.api.v1.NodeSpec
-	(*v1.Instance)(nil),            // 48: muster.api.v1.Instance
-	(*v11.Position)(nil),           // 49: muster.log.v1.Position
-	(*v1.Settings)(nil),            // 50: muster.api.v1.Settings
-	(*v1.Revision)(nil),            // 51: muster.api.v1.Revision
-	(*v1.Member)(nil),              // 52: muster.api.v1.Member
-	(*v1.Fence)(nil),               // 53: muster.api.v1.Fence
-	(*v11.ResumeCheck)(nil),        // 54: muster.log.v1.ResumeCheck
-	(*v1.JobStorage)(nil),          // 55: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),         // 56: muster.api.v1.ResumePoint
-	(*v11.TaskReport)(nil),         // 57: muster.log.v1.TaskReport
-	(*v1.Condition)(nil),           // 58: muster.api.v1.Condition
-	(*v11.Inventory)(nil),          // 59: muster.log.v1.Inventory
-	(*v1.NodeLoad)(nil),            // 60: muster.api.v1.NodeLoad
-	(*WitnessReport)(nil),          // 61: muster.node.v1.WitnessReport
-	(*v1.RepairResult)(nil),        // 62: muster.api.v1.RepairResult
-	(*v1.Step)(nil),                // 63: muster.api.v1.Step
-	(*v1.Job)(nil),                 // 64: muster.api.v1.Job
-	(*v1.SignalOrder)(nil),         // 65: muster.api.v1.SignalOrder
-	(*v1.GresShare)(nil),           // 66: muster.api.v1.GresShare
-	(*v1.Checkpoint)(nil),          // 67: muster.api.v1.Checkpoint
-	(*v1.Notice)(nil),              // 68: muster.api.v1.Notice
-	(v1.FailureClass)(0),           // 69: muster.api.v1.FailureClass
-	(*v1.Progress)(nil),            // 70: muster.api.v1.Progress
-	(*v1.Suspension)(nil),          // 71: muster.api.v1.Suspension
-	(*v1.NodeChange)(nil),          // 72: muster.api.v1.NodeChange
-	(*v11.Ledger)(nil),             // 73: muster.log.v1.Ledger
-	(*timestamppb.Timestamp)(nil),  // 74: google.protobuf.Timestamp
-	(*v1.HostAccess)(nil),          // 75: muster.api.v1.HostAccess
-	(*v11.Restore)(nil),            // 76: muster.log.v1.Restore
-	(*WitnessList)(nil),            // 77: muster.node.v1.WitnessList
-	(*v1.NodeRepair)(nil),          // 78: muster.api.v1.NodeRepair
-	(*v1.TaskExit)(nil),            // 79: muster.api.v1.TaskExit
-	(v1.CredentialOrigin)(0),       // 80: muster.api.v1.CredentialOrigin
+	(FanOutEvent_Result)(0),        // 3: muster.node.v1.FanOutEvent.Result
+	(*JoinRequest)(nil),            // 4: muster.node.v1.JoinRequest
+	(*RebootFailure)(nil),          // 5: muster.node.v1.RebootFailure
+	(*JoinResponse)(nil),           // 6: muster.node.v1.JoinResponse
+	(*ActualStep)(nil),             // 7: muster.node.v1.ActualStep
+	(*StepFailure)(nil),            // 8: muster.node.v1.StepFailure
+	(*ActualAttempt)(nil),          // 9: muster.node.v1.ActualAttempt
+	(*PeerQuestion)(nil),           // 10: muster.node.v1.PeerQuestion
+	(*PeerFinding)(nil),            // 11: muster.node.v1.PeerFinding
+	(*PeerBook)(nil),               // 12: muster.node.v1.PeerBook
+	(*Peer)(nil),                   // 13: muster.node.v1.Peer
+	(*SyncRequest)(nil),            // 14: muster.node.v1.SyncRequest
+	(*Activity)(nil),               // 15: muster.node.v1.Activity
+	(*Grant)(nil),                  // 16: muster.node.v1.Grant
+	(*DesiredStep)(nil),            // 17: muster.node.v1.DesiredStep
+	(*DesiredComponent)(nil),       // 18: muster.node.v1.DesiredComponent
+	(*DesiredPairTest)(nil),        // 19: muster.node.v1.DesiredPairTest
+	(*DesiredAttempt)(nil),         // 20: muster.node.v1.DesiredAttempt
+	(*DesiredWatch)(nil),           // 21: muster.node.v1.DesiredWatch
+	(*DesiredRetention)(nil),       // 22: muster.node.v1.DesiredRetention
+	(*SyncResponse)(nil),           // 23: muster.node.v1.SyncResponse
+	(*ReadOutputRequest)(nil),      // 24: muster.node.v1.ReadOutputRequest
+	(*OutputOffset)(nil),           // 25: muster.node.v1.OutputOffset
+	(*ReadOutputResponse)(nil),     // 26: muster.node.v1.ReadOutputResponse
+	(*WriteInputRequest)(nil),      // 27: muster.node.v1.WriteInputRequest
+	(*WriteInputResponse)(nil),     // 28: muster.node.v1.WriteInputResponse
+	(*StatusRequest)(nil),          // 29: muster.node.v1.StatusRequest
+	(*StatusResponse)(nil),         // 30: muster.node.v1.StatusResponse
+	(*ResizeTerminalRequest)(nil),  // 31: muster.node.v1.ResizeTerminalRequest
+	(*ResizeTerminalResponse)(nil), // 32: muster.node.v1.ResizeTerminalResponse
+	(*PutFileRequest)(nil),         // 33: muster.node.v1.PutFileRequest
+	(*PutFileResponse)(nil),        // 34: muster.node.v1.PutFileResponse
+	(*GetUsageRequest)(nil),        // 35: muster.node.v1.GetUsageRequest
+	(*TaskUsage)(nil),              // 36: muster.node.v1.TaskUsage
+	(*GetUsageResponse)(nil),       // 37: muster.node.v1.GetUsageResponse
+	(*LeaseRequest)(nil),           // 38: muster.node.v1.LeaseRequest
+	(*LeaseResponse)(nil),          // 39: muster.node.v1.LeaseResponse
+	(*HeartbeatRequest)(nil),       // 40: muster.node.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 41: muster.node.v1.HeartbeatResponse
+	(*FanOutRequest)(nil),          // 42: muster.node.v1.FanOutRequest
+	(*FanOutTarget)(nil),           // 43: muster.node.v1.FanOutTarget
+	(*FanOutResponse)(nil),         // 44: muster.node.v1.FanOutResponse
+	(*FanOutEvent)(nil),            // 45: muster.node.v1.FanOutEvent
+	(*VouchRequest)(nil),           // 46: muster.node.v1.VouchRequest
+	(*VouchResponse)(nil),          // 47: muster.node.v1.VouchResponse
+	(*UserToken)(nil),              // 48: muster.node.v1.UserToken
+	(*SignedToken)(nil),            // 49: muster.node.v1.SignedToken
+	(*SyncsRequest)(nil),           // 50: muster.node.v1.SyncsRequest
+	(*SyncsResponse)(nil),          // 51: muster.node.v1.SyncsResponse
+	(*v1.NodeSpec)(nil),            // 52: muster.api.v1.NodeSpec
+	(*v1.Instance)(nil),            // 53: muster.api.v1.Instance
+	(*v11.Position)(nil),           // 54: muster.log.v1.Position
+	(*v1.Settings)(nil),            // 55: muster.api.v1.Settings
+	(*v1.Revision)(nil),            // 56: muster.api.v1.Revision
+	(*v1.Member)(nil),              // 57: muster.api.v1.Member
+	(*v1.Fence)(nil),               // 58: muster.api.v1.Fence
+	(*v11.ResumeCheck)(nil),        // 59: muster.log.v1.ResumeCheck
+	(*v1.JobStorage)(nil),          // 60: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),         // 61: muster.api.v1.ResumePoint
+	(*v11.TaskReport)(nil),         // 62: muster.log.v1.TaskReport
+	(*v1.Condition)(nil),           // 63: muster.api.v1.Condition
+	(*v11.Inventory)(nil),          // 64: muster.log.v1.Inventory
+	(*v1.NodeLoad)(nil),            // 65: muster.api.v1.NodeLoad
+	(*WitnessReport)(nil),          // 66: muster.node.v1.WitnessReport
+	(*v1.RepairResult)(nil),        // 67: muster.api.v1.RepairResult
+	(*v1.Step)(nil),                // 68: muster.api.v1.Step
+	(*v1.Job)(nil),                 // 69: muster.api.v1.Job
+	(*v1.SignalOrder)(nil),         // 70: muster.api.v1.SignalOrder
+	(*v1.GresShare)(nil),           // 71: muster.api.v1.GresShare
+	(*v1.Checkpoint)(nil),          // 72: muster.api.v1.Checkpoint
+	(*v1.Notice)(nil),              // 73: muster.api.v1.Notice
+	(v1.FailureClass)(0),           // 74: muster.api.v1.FailureClass
+	(*v1.Progress)(nil),            // 75: muster.api.v1.Progress
+	(*v1.Suspension)(nil),          // 76: muster.api.v1.Suspension
+	(*v1.NodeChange)(nil),          // 77: muster.api.v1.NodeChange
+	(*v11.Ledger)(nil),             // 78: muster.log.v1.Ledger
+	(*timestamppb.Timestamp)(nil),  // 79: google.protobuf.Timestamp
+	(*v1.HostAccess)(nil),          // 80: muster.api.v1.HostAccess
+	(*v11.Restore)(nil),            // 81: muster.log.v1.Restore
+	(*WitnessList)(nil),            // 82: muster.node.v1.WitnessList
+	(*v1.NodeRepair)(nil),          // 83: muster.api.v1.NodeRepair
+	(*v1.TaskExit)(nil),            // 84: muster.api.v1.TaskExit
+	(v1.CredentialOrigin)(0),       // 85: muster.api.v1.CredentialOrigin
 }
 var file_muster_node_v1_node_proto_depIdxs = []int32{
-	47,  // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
-	48,  // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
-	49,  // 2: muster.node.v1.JoinRequest.position:type_name -> muster.log.v1.Position
-	4,   // 3: muster.node.v1.JoinRequest.reboot_failure:type_name -> muster.node.v1.RebootFailure
-	50,  // 4: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
-	51,  // 5: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
-	52,  // 6: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
-	49,  // 7: muster.node.v1.JoinResponse.position:type_name -> muster.log.v1.Position
+	52,  // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
+	53,  // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
+	54,  // 2: muster.node.v1.JoinRequest.position:type_name -> muster.log.v1.Position
+	5,   // 3: muster.node.v1.JoinRequest.reboot_failure:type_name -> muster.node.v1.RebootFailure
+	55,  // 4: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
+	56,  // 5: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
+	57,  // 6: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
+	54,  // 7: muster.node.v1.JoinResponse.position:type_name -> muster.log.v1.Position
 	0,   // 8: muster.node.v1.ActualStep.state:type_name -> muster.node.v1.WorkState
-	7,   // 9: muster.node.v1.ActualStep.failure:type_name -> muster.node.v1.StepFailure
-	53,  // 10: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
+	8,   // 9: muster.node.v1.ActualStep.failure:type_name -> muster.node.v1.StepFailure
+	58,  // 10: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
 	0,   // 11: muster.node.v1.ActualAttempt.state:type_name -> muster.node.v1.WorkState
-	6,   // 12: muster.node.v1.ActualAttempt.steps:type_name -> muster.node.v1.ActualStep
-	54,  // 13: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	55,  // 14: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
-	56,  // 15: muster.node.v1.ActualAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	53,  // 16: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
-	53,  // 17: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
-	12,  // 18: muster.node.v1.PeerBook.peers:type_name -> muster.node.v1.Peer
-	48,  // 19: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
-	51,  // 20: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
-	51,  // 21: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
-	8,   // 22: muster.node.v1.SyncRequest.actual:type_name -> muster.node.v1.ActualAttempt
-	57,  // 23: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
-	58,  // 24: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
-	10,  // 25: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
-	49,  // 26: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
-	59,  // 27: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
-	60,  // 28: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
-	61,  // 29: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
-	14,  // 30: muster.node.v1.SyncRequest.activities:type_name -> muster.node.v1.Activity
-	62,  // 31: muster.node.v1.SyncRequest.repair:type_name -> muster.api.v1.RepairResult
-	63,  // 32: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
+	7,   // 12: muster.node.v1.ActualAttempt.steps:type_name -> muster.node.v1.ActualStep
+	59,  // 13: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	60,  // 14: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
+	61,  // 15: muster.node.v1.ActualAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	58,  // 16: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
+	58,  // 17: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
+	13,  // 18: muster.node.v1.PeerBook.peers:type_name -> muster.node.v1.Peer
+	53,  // 19: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
+	56,  // 20: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
+	56,  // 21: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
+	9,   // 22: muster.node.v1.SyncRequest.actual:type_name -> muster.node.v1.ActualAttempt
+	62,  // 23: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
+	63,  // 24: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
+	11,  // 25: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
+	54,  // 26: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
+	64,  // 27: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
+	65,  // 28: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
+	66,  // 29: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
+	15,  // 30: muster.node.v1.SyncRequest.activities:type_name -> muster.node.v1.Activity
+	67,  // 31: muster.node.v1.SyncRequest.repair:type_name -> muster.api.v1.RepairResult
+	68,  // 32: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
 	0,   // 33: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
-	64,  // 34: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
-	53,  // 35: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
+	69,  // 34: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
+	58,  // 35: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
 	0,   // 36: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
-	16,  // 37: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
-	65,  // 38: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
-	66,  // 39: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
-	67,  // 40: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
-	56,  // 41: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
-	68,  // 42: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
-	69,  // 43: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
-	67,  // 44: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
-	70,  // 45: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
-	17,  // 46: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
-	71,  // 47: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
-	69,  // 48: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
-	21,  // 49: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
-	51,  // 50: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
-	67,  // 51: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
-	12,  // 52: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
-	56,  // 53: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	72,  // 54: muster.node.v1.DesiredAttempt.last_change:type_name -> muster.api.v1.NodeChange
-	68,  // 55: muster.node.v1.DesiredAttempt.limit_notice:type_name -> muster.api.v1.Notice
-	73,  // 56: muster.node.v1.DesiredAttempt.ledger:type_name -> muster.log.v1.Ledger
-	67,  // 57: muster.node.v1.DesiredAttempt.last_save:type_name -> muster.api.v1.Checkpoint
-	18,  // 58: muster.node.v1.DesiredAttempt.pair_test:type_name -> muster.node.v1.DesiredPairTest
-	20,  // 59: muster.node.v1.DesiredAttempt.watch:type_name -> muster.node.v1.DesiredWatch
-	67,  // 60: muster.node.v1.DesiredAttempt.evaluated:type_name -> muster.api.v1.Checkpoint
-	67,  // 61: muster.node.v1.DesiredAttempt.endangered:type_name -> muster.api.v1.Checkpoint
-	67,  // 62: muster.node.v1.DesiredAttempt.copied:type_name -> muster.api.v1.Checkpoint
-	74,  // 63: muster.node.v1.DesiredWatch.last_sign_time:type_name -> google.protobuf.Timestamp
-	67,  // 64: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	51,  // 65: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	19,  // 66: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	15,  // 67: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	52,  // 68: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	50,  // 69: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	74,  // 70: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	9,   // 71: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	11,  // 72: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	49,  // 73: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	75,  // 74: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	76,  // 75: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	77,  // 76: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
-	74,  // 77: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
-	78,  // 78: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
+	17,  // 37: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
+	70,  // 38: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
+	71,  // 39: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
+	72,  // 40: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
+	61,  // 41: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
+	73,  // 42: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
+	74,  // 43: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
+	72,  // 44: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
+	75,  // 45: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
+	18,  // 46: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
+	76,  // 47: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
+	74,  // 48: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
+	22,  // 49: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
+	56,  // 50: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
+	72,  // 51: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
+	13,  // 52: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
+	61,  // 53: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	77,  // 54: muster.node.v1.DesiredAttempt.last_change:type_name -> muster.api.v1.NodeChange
+	73,  // 55: muster.node.v1.DesiredAttempt.limit_notice:type_name -> muster.api.v1.Notice
+	78,  // 56: muster.node.v1.DesiredAttempt.ledger:type_name -> muster.log.v1.Ledger
+	72,  // 57: muster.node.v1.DesiredAttempt.last_save:type_name -> muster.api.v1.Checkpoint
+	19,  // 58: muster.node.v1.DesiredAttempt.pair_test:type_name -> muster.node.v1.DesiredPairTest
+	21,  // 59: muster.node.v1.DesiredAttempt.watch:type_name -> muster.node.v1.DesiredWatch
+	72,  // 60: muster.node.v1.DesiredAttempt.evaluated:type_name -> muster.api.v1.Checkpoint
+	72,  // 61: muster.node.v1.DesiredAttempt.endangered:type_name -> muster.api.v1.Checkpoint
+	72,  // 62: muster.node.v1.DesiredAttempt.copied:type_name -> muster.api.v1.Checkpoint
+	79,  // 63: muster.node.v1.DesiredWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	72,  // 64: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	56,  // 65: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	20,  // 66: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	16,  // 67: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	57,  // 68: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	55,  // 69: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	79,  // 70: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	10,  // 71: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	12,  // 72: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	54,  // 73: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	80,  // 74: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	81,  // 75: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	82,  // 76: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
+	79,  // 77: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
+	83,  // 78: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
 	1,   // 79: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	24,  // 80: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	25,  // 80: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
 	1,   // 81: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
 	1,   // 82: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	79,  // 83: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	79,  // 84: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	8,   // 85: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	48,  // 86: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	74,  // 87: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	35,  // 88: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	68,  // 89: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	74,  // 90: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	74,  // 91: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	74,  // 92: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,   // 93: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	80,  // 94: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	13,  // 95: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	22,  // 96: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	3,   // 97: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	13,  // 98: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	45,  // 99: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	37,  // 100: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	39,  // 101: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	23,  // 102: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	26,  // 103: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	28,  // 104: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	30,  // 105: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	32,  // 106: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	34,  // 107: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	41,  // 108: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	5,   // 109: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	22,  // 110: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	46,  // 111: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	38,  // 112: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	40,  // 113: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	25,  // 114: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	27,  // 115: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	29,  // 116: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	31,  // 117: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	33,  // 118: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	36,  // 119: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	42,  // 120: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	109, // [109:121] is the sub-list for method output_type
-	97,  // [97:109] is the sub-list for method input_type
-	97,  // [97:97] is the sub-list for extension type_name
-	97,  // [97:97] is the sub-list for extension extendee
-	0,   // [0:97] is the sub-list for field type_name
+	84,  // 83: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	84,  // 84: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	9,   // 85: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	53,  // 86: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	79,  // 87: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	36,  // 88: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	73,  // 89: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	24,  // 90: muster.node.v1.FanOutRequest.read:type_name -> muster.node.v1.ReadOutputRequest
+	27,  // 91: muster.node.v1.FanOutRequest.write:type_name -> muster.node.v1.WriteInputRequest
+	43,  // 92: muster.node.v1.FanOutRequest.targets:type_name -> muster.node.v1.FanOutTarget
+	25,  // 93: muster.node.v1.FanOutTarget.offsets:type_name -> muster.node.v1.OutputOffset
+	45,  // 94: muster.node.v1.FanOutResponse.events:type_name -> muster.node.v1.FanOutEvent
+	26,  // 95: muster.node.v1.FanOutEvent.output:type_name -> muster.node.v1.ReadOutputResponse
+	3,   // 96: muster.node.v1.FanOutEvent.result:type_name -> muster.node.v1.FanOutEvent.Result
+	79,  // 97: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	79,  // 98: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	79,  // 99: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,   // 100: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	85,  // 101: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	14,  // 102: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	23,  // 103: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	4,   // 104: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	14,  // 105: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	50,  // 106: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	38,  // 107: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	40,  // 108: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	24,  // 109: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	27,  // 110: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	29,  // 111: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	31,  // 112: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	33,  // 113: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	35,  // 114: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	42,  // 115: muster.node.v1.NodeService.FanOut:input_type -> muster.node.v1.FanOutRequest
+	46,  // 116: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	6,   // 117: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	23,  // 118: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	51,  // 119: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	39,  // 120: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	41,  // 121: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	26,  // 122: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	28,  // 123: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	30,  // 124: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	32,  // 125: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	34,  // 126: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	37,  // 127: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	44,  // 128: muster.node.v1.NodeService.FanOut:output_type -> muster.node.v1.FanOutResponse
+	47,  // 129: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	117, // [117:130] is the sub-list for method output_type
+	104, // [104:117] is the sub-list for method input_type
+	104, // [104:104] is the sub-list for extension type_name
+	104, // [104:104] is the sub-list for extension extendee
+	0,   // [0:104] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }
@@ -5204,13 +5597,17 @@ func file_muster_node_v1_node_proto_init() {
 	file_muster_node_v1_node_proto_msgTypes[0].OneofWrappers = []any{}
 	file_muster_node_v1_node_proto_msgTypes[31].OneofWrappers = []any{}
 	file_muster_node_v1_node_proto_msgTypes[36].OneofWrappers = []any{}
+	file_muster_node_v1_node_proto_msgTypes[38].OneofWrappers = []any{
+		(*FanOutRequest_Read)(nil),
+		(*FanOutRequest_Write)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_node_v1_node_proto_rawDesc), len(file_muster_node_v1_node_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   44,
+			NumEnums:      4,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   5,
 		},

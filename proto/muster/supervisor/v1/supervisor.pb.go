@@ -1108,7 +1108,7 @@ func (x *ResourceLimit) GetSoft() uint64 {
 }
 
 // ProcessManager says what a supervisor is to the MPI processes among its tasks: it answers PMI-1 and PMI-2, and exchanges
-// their addresses with the supervisors of the step's other nodes. The first node's listens, the others connect to it.
+// their addresses with the supervisors of the step's other nodes. They form a tree, in which each connects to its parent.
 type ProcessManager struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Tasks of the step.
@@ -1123,10 +1123,12 @@ type ProcessManager struct {
 	Mapping string `protobuf:"bytes,5,opt,name=mapping,proto3" json:"mapping,omitempty"`
 	// Known to the step's supervisors only, at least 16 bytes; empty if the step has one node.
 	Key []byte `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`
-	// IP address at which the first node listens; empty means all of its own.
+	// IP address at which a node with children listens; empty means all of its own.
 	Listen string `protobuf:"bytes,7,opt,name=listen,proto3" json:"listen,omitempty"`
 	// Number of the step's nodes.
 	Nodes uint32 `protobuf:"varint,8,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// Width of the tree to prepare for; 0 means a star around the first node. Start.pmi_width is this width or 0.
+	TreeWidth uint32 `protobuf:"varint,9,opt,name=tree_width,json=treeWidth,proto3" json:"tree_width,omitempty"`
 	// The step did not ask for a process manager and probably needs none. Nodes connect, and muster-pmix starts, at the first use.
 	OnDemand bool `protobuf:"varint,330,opt,name=on_demand,json=onDemand,proto3" json:"on_demand,omitempty"`
 	// The PMIx server; unset if the step has none.
@@ -1217,6 +1219,13 @@ func (x *ProcessManager) GetListen() string {
 func (x *ProcessManager) GetNodes() uint32 {
 	if x != nil {
 		return x.Nodes
+	}
+	return 0
+}
+
+func (x *ProcessManager) GetTreeWidth() uint32 {
+	if x != nil {
+		return x.TreeWidth
 	}
 	return 0
 }
@@ -1706,6 +1715,8 @@ type StepState struct {
 	Limitations []string `protobuf:"bytes,13,rep,name=limitations,proto3" json:"limitations,omitempty"`
 	// Port at which it serves the process managers of the other nodes; 0 if it serves none.
 	PmiPort uint32 `protobuf:"varint,14,opt,name=pmi_port,json=pmiPort,proto3" json:"pmi_port,omitempty"`
+	// ProcessManager.tree_width; 0 from a supervisor that knows only the star.
+	PmiWidth uint32 `protobuf:"varint,25,opt,name=pmi_width,json=pmiWidth,proto3" json:"pmi_width,omitempty"`
 	// The node's clock at exec in nanoseconds since 1970; 0 before.
 	StartUnixNs int64 `protobuf:"varint,15,opt,name=start_unix_ns,json=startUnixNs,proto3" json:"start_unix_ns,omitempty"`
 	// Boot-time clock at the end of the last process in nanoseconds; 0 before.
@@ -1854,6 +1865,13 @@ func (x *StepState) GetLimitations() []string {
 func (x *StepState) GetPmiPort() uint32 {
 	if x != nil {
 		return x.PmiPort
+	}
+	return 0
+}
+
+func (x *StepState) GetPmiWidth() uint32 {
+	if x != nil {
+		return x.PmiWidth
 	}
 	return 0
 }
@@ -2283,8 +2301,10 @@ type Start struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Variables known only now ("MASTER_PORT=…"), for every task, unless the task's environment has them already.
 	Env []string `protobuf:"bytes,1,rep,name=env,proto3" json:"env,omitempty"`
-	// Where the step's first node serves the process managers of the others (host:port); empty if it does not.
+	// Where the process manager of this node's parent listens (host:port); empty if it does not. In a star that is the first node.
 	PmiRoot string `protobuf:"bytes,2,opt,name=pmi_root,json=pmiRoot,proto3" json:"pmi_root,omitempty"`
+	// Width of the tree of process managers; 0 means a star.
+	PmiWidth uint32 `protobuf:"varint,5,opt,name=pmi_width,json=pmiWidth,proto3" json:"pmi_width,omitempty"`
 	// Arguments known only now, for every task, after those of its plan. From version 3.
 	Args []string `protobuf:"bytes,3,rep,name=args,proto3" json:"args,omitempty"`
 	// Lines for the standard error of the first task here, before all that the tasks write. From version 3.
@@ -2335,6 +2355,13 @@ func (x *Start) GetPmiRoot() string {
 		return x.PmiRoot
 	}
 	return ""
+}
+
+func (x *Start) GetPmiWidth() uint32 {
+	if x != nil {
+		return x.PmiWidth
+	}
+	return 0
 }
 
 func (x *Start) GetArgs() []string {
@@ -3541,7 +3568,7 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x0fallowed_devices\x18\a \x03(\tR\x0eallowedDevices\"?\n" +
 	"\rResourceLimit\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\rR\bresource\x12\x12\n" +
-	"\x04soft\x18\x02 \x01(\x04R\x04soft\"\xa7\x02\n" +
+	"\x04soft\x18\x02 \x01(\x04R\x04soft\"\xc6\x02\n" +
 	"\x0eProcessManager\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\rR\x04size\x12#\n" +
 	"\runiverse_size\x18\x02 \x01(\rR\funiverseSize\x12\x12\n" +
@@ -3550,7 +3577,9 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\amapping\x18\x05 \x01(\tR\amapping\x12\x10\n" +
 	"\x03key\x18\x06 \x01(\fR\x03key\x12\x16\n" +
 	"\x06listen\x18\a \x01(\tR\x06listen\x12\x14\n" +
-	"\x05nodes\x18\b \x01(\rR\x05nodes\x12\x1c\n" +
+	"\x05nodes\x18\b \x01(\rR\x05nodes\x12\x1d\n" +
+	"\n" +
+	"tree_width\x18\t \x01(\rR\ttreeWidth\x12\x1c\n" +
 	"\ton_demand\x18\xca\x02 \x01(\bR\bonDemand\x123\n" +
 	"\x04pmix\x18\xcb\x02 \x01(\v2\x1e.muster.supervisor.v1.PmixPlanR\x04pmix\"\x97\x03\n" +
 	"\bTaskPlan\x12\x12\n" +
@@ -3598,7 +3627,7 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x05state\x18\x03 \x01(\tR\x05state\x12\x19\n" +
 	"\bwaits_in\x18\x04 \x01(\tR\awaitsIn\x12\x1f\n" +
 	"\vstart_ticks\x18\x05 \x01(\x04R\n" +
-	"startTicks\"\xf8\x06\n" +
+	"startTicks\"\x95\a\n" +
 	"\tStepState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x121\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x1b.muster.supervisor.v1.PhaseR\x05phase\x125\n" +
@@ -3616,7 +3645,8 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\finput_offset\x18\v \x01(\x04R\vinputOffset\x128\n" +
 	"\x05stuck\x18\f \x03(\v2\".muster.supervisor.v1.StuckProcessR\x05stuck\x12 \n" +
 	"\vlimitations\x18\r \x03(\tR\vlimitations\x12\x19\n" +
-	"\bpmi_port\x18\x0e \x01(\rR\apmiPort\x12\"\n" +
+	"\bpmi_port\x18\x0e \x01(\rR\apmiPort\x12\x1b\n" +
+	"\tpmi_width\x18\x19 \x01(\rR\bpmiWidth\x12\"\n" +
 	"\rstart_unix_ns\x18\x0f \x01(\x03R\vstartUnixNs\x12\x1e\n" +
 	"\vend_boot_ns\x18\x10 \x01(\x03R\tendBootNs\x12\x16\n" +
 	"\x06warned\x18\x11 \x03(\rR\x06warned\x12\x1d\n" +
@@ -3647,10 +3677,11 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\asuspend\x18\v \x01(\v2\x1d.muster.supervisor.v1.SuspendH\x00R\asuspend\x123\n" +
 	"\x05grace\x18\f \x01(\v2\x1b.muster.supervisor.v1.GraceH\x00R\x05graceB\x06\n" +
 	"\x04verb\"\a\n" +
-	"\x05Watch\"^\n" +
+	"\x05Watch\"{\n" +
 	"\x05Start\x12\x10\n" +
 	"\x03env\x18\x01 \x03(\tR\x03env\x12\x19\n" +
-	"\bpmi_root\x18\x02 \x01(\tR\apmiRoot\x12\x12\n" +
+	"\bpmi_root\x18\x02 \x01(\tR\apmiRoot\x12\x1b\n" +
+	"\tpmi_width\x18\x05 \x01(\rR\bpmiWidth\x12\x12\n" +
 	"\x04args\x18\x03 \x03(\tR\x04args\x12\x14\n" +
 	"\x05lines\x18\x04 \x03(\tR\x05lines\"2\n" +
 	"\x06Extend\x12(\n" +

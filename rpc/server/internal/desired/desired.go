@@ -305,6 +305,7 @@ func orderStep(view desiredView, step *apiv1.Step, number uint32, known *Gangs) 
 		TasksPerNode: layout.tasks,
 	}
 	d.MasterAddress, d.MasterPort, d.PmiPort = master(view, step)
+	orderPMITree(view, d, step, layout)
 	return d
 }
 

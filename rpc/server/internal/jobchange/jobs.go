@@ -174,7 +174,9 @@ func (s *Service) CreateStep(ctx context.Context, request *apiv1.CreateStepReque
 	if step == nil {
 		return nil, jobview.StepUnknown(request.JobId, result.StepId)
 	}
-	return &apiv1.CreateStepResponse{Step: step, Shares: jobview.StepShares(view, step), Revision: result.Revision}, nil
+	return &apiv1.CreateStepResponse{
+		Step: step, Shares: jobview.StepShares(view, step), TreeWidth: jobview.TreeWidth(view), Revision: result.Revision,
+	}, nil
 }
 
 // checkLostDependencies is restoregate.CheckLostJobs for the dependencies of new jobs.

@@ -92,11 +92,12 @@ func (s *Service) GetStep(ctx context.Context, request *apiv1.GetStepRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	if request.WaitEndMs > 0 && !isSettled(step) {
+	isAwaited := func(step *apiv1.Step) bool { return isSettled(step) || request.AwaitStart && !isPlacing(step) }
+	if request.WaitEndMs > 0 && !isAwaited(step) {
 		more := noticed(request.SeenNotice)
 		over := func(view *fsm.View) bool {
 			step := jobview.FindStep(view, request.JobId, request.Attempt, request.StepId)
-			return step == nil || isSettled(step) || more(view, step)
+			return step == nil || isAwaited(step) || more(view, step)
 		}
 		if view, err = s.waitStep(ctx, request.JobId, request.WaitEndMs, view, over); err != nil {
 			return nil, err
@@ -105,7 +106,16 @@ func (s *Service) GetStep(ctx context.Context, request *apiv1.GetStepRequest) (*
 			return nil, err
 		}
 	}
-	return &apiv1.GetStepResponse{Step: step, Shares: jobview.StepShares(view, step), Info: s.core.ReadInfo(view), Notice: notice(view, step)}, nil
+	response := &apiv1.GetStepResponse{Step: step, TreeWidth: jobview.TreeWidth(view), Info: s.core.ReadInfo(view), Notice: notice(view, step)}
+	if !request.AwaitStart || !isPlacing(step) {
+		response.Shares = jobview.StepShares(view, step)
+	}
+	return response, nil
+}
+
+// isPlacing reports whether a step's nodes may still be replaced.
+func isPlacing(step *apiv1.Step) bool {
+	return step.State == apiv1.StepState_STEP_STATE_PREPARING && !step.Ending
 }
 
 // isSettled reports whether a step has ended, and is not still being diagnosed.

@@ -1,6 +1,7 @@
 package jobview
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -8,9 +9,11 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/shape"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
+	"github.com/muster-hpc/muster/proto/steptree"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/internal/privacy"
 )
@@ -109,6 +112,14 @@ func StepShares(view *fsm.View, step *apiv1.Step) []*apiv1.NodeShare {
 		}
 	}
 	return list
+}
+
+// TreeWidth returns the width of the trees of steps. It is 0 while agents of an older release may run, which cannot relay.
+func TreeWidth(view *fsm.View) uint32 {
+	if view.Level() < level.StepTrees {
+		return 0
+	}
+	return cmp.Or(view.Settings().GetTreeWidth(), steptree.DefaultWidth)
 }
 
 func foldRanks(ranks []uint32) string {

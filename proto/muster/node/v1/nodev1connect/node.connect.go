@@ -55,6 +55,8 @@ const (
 	NodeServicePutFileProcedure = "/muster.node.v1.NodeService/PutFile"
 	// NodeServiceGetUsageProcedure is the procedure name of the NodeService's GetUsage RPC.
 	NodeServiceGetUsageProcedure = "/muster.node.v1.NodeService/GetUsage"
+	// NodeServiceFanOutProcedure is the procedure name of the NodeService's FanOut RPC.
+	NodeServiceFanOutProcedure = "/muster.node.v1.NodeService/FanOut"
 	// VouchServiceVouchProcedure is the procedure name of the VouchService's Vouch RPC.
 	VouchServiceVouchProcedure = "/muster.node.v1.VouchService/Vouch"
 )
@@ -438,6 +440,13 @@ var (
 			Procedure:  NodeServiceGetUsageProcedure,
 		}
 	})
+	nodeServiceFanOutSpec = sync.OnceValue(func() connect.Spec {
+		return connect.Spec{
+			StreamType: connect.StreamTypeServer,
+			Schema:     v1.File_muster_node_v1_node_proto.Services().ByName("NodeService").Methods().ByName("FanOut"),
+			Procedure:  NodeServiceFanOutProcedure,
+		}
+	})
 )
 
 // NodeServiceClient is a client for the muster.node.v1.NodeService service.
@@ -454,6 +463,8 @@ type NodeServiceClient interface {
 	PutFile(context.Context, *v1.PutFileRequest) (*v1.PutFileResponse, error)
 	// GetUsage says what running tasks use.
 	GetUsage(context.Context, *v1.GetUsageRequest) (*v1.GetUsageResponse, error)
+	// FanOut makes one call of ReadOutput or WriteInput on this node and, through a tree, on others. It retries nothing.
+	FanOut(context.Context, *v1.FanOutRequest) (NodeServiceFanOutClientStream, error)
 }
 
 // NewNodeServiceClient constructs a client for the muster.node.v1.NodeService service. Multiple
@@ -482,6 +493,26 @@ func (s NodeServiceReadOutputClientStream) Close() error {
 	return s.stream.Close()
 }
 
+// NodeServiceFanOutClientStream is the client stream for the NodeService's FanOut RPC.
+type NodeServiceFanOutClientStream struct {
+	stream connect.ClientStream
+}
+
+// Receive returns the next response message from the server.
+func (s NodeServiceFanOutClientStream) Receive() (*v1.FanOutResponse, error) {
+	var res v1.FanOutResponse
+	if err := s.stream.Receive(&res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+// Close releases the stream's resources. It is idempotent and is typically deferred to clean up a
+// stream abandoned before io.EOF.
+func (s NodeServiceFanOutClientStream) Close() error {
+	return s.stream.Close()
+}
+
 // NodeServiceHandler is an implementation of the muster.node.v1.NodeService service.
 type NodeServiceHandler interface {
 	// ReadOutput streams output from the spool.
@@ -496,6 +527,8 @@ type NodeServiceHandler interface {
 	PutFile(context.Context, *v1.PutFileRequest) (*v1.PutFileResponse, error)
 	// GetUsage says what running tasks use.
 	GetUsage(context.Context, *v1.GetUsageRequest) (*v1.GetUsageResponse, error)
+	// FanOut makes one call of ReadOutput or WriteInput on this node and, through a tree, on others. It retries nothing.
+	FanOut(context.Context, *v1.FanOutRequest, NodeServiceFanOutServerStream) error
 }
 
 // RegisterNodeServiceHandler registers svc as the muster.node.v1.NodeService implementation on
@@ -509,6 +542,7 @@ func RegisterNodeServiceHandler(server *connect.Server, svc NodeServiceHandler) 
 		connect.Method{Spec: nodeServiceResizeTerminalSpec(), Handler: adapter.resizeTerminal},
 		connect.Method{Spec: nodeServicePutFileSpec(), Handler: adapter.putFile},
 		connect.Method{Spec: nodeServiceGetUsageSpec(), Handler: adapter.getUsage},
+		connect.Method{Spec: nodeServiceFanOutSpec(), Handler: adapter.fanOut},
 	)
 }
 
@@ -524,6 +558,21 @@ func (s NodeServiceReadOutputServerStream) SendHeaders() error {
 
 // Send sends a response message to the client.
 func (s NodeServiceReadOutputServerStream) Send(res *v1.ReadOutputResponse) error {
+	return s.stream.Send(res)
+}
+
+// NodeServiceFanOutServerStream is the server stream for the NodeService's FanOut RPC.
+type NodeServiceFanOutServerStream struct {
+	stream connect.ServerStream
+}
+
+// SendHeaders flushes the response headers without a message. The first Send does this implicitly.
+func (s NodeServiceFanOutServerStream) SendHeaders() error {
+	return s.stream.SendHeaders()
+}
+
+// Send sends a response message to the client.
+func (s NodeServiceFanOutServerStream) Send(res *v1.FanOutResponse) error {
 	return s.stream.Send(res)
 }
 
@@ -552,6 +601,10 @@ func (UnimplementedNodeServiceHandler) PutFile(context.Context, *v1.PutFileReque
 
 func (UnimplementedNodeServiceHandler) GetUsage(context.Context, *v1.GetUsageRequest) (*v1.GetUsageResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, "muster.node.v1.NodeService.GetUsage is not implemented")
+}
+
+func (UnimplementedNodeServiceHandler) FanOut(context.Context, *v1.FanOutRequest, NodeServiceFanOutServerStream) error {
+	return connect.NewError(connect.CodeUnimplemented, "muster.node.v1.NodeService.FanOut is not implemented")
 }
 
 type nodeServiceClient struct {
@@ -604,6 +657,14 @@ func (c *nodeServiceClient) GetUsage(ctx context.Context, req *v1.GetUsageReques
 		return nil, err
 	}
 	return &res, nil
+}
+
+func (c *nodeServiceClient) FanOut(ctx context.Context, req *v1.FanOutRequest) (NodeServiceFanOutClientStream, error) {
+	stream, err := c.client.CallServerStream(ctx, nodeServiceFanOutSpec(), req)
+	if err != nil {
+		return NodeServiceFanOutClientStream{}, err
+	}
+	return NodeServiceFanOutClientStream{stream: stream}, nil
 }
 
 type nodeServiceHandler struct{ svc NodeServiceHandler }
@@ -674,6 +735,14 @@ func (h nodeServiceHandler) getUsage(ctx context.Context, _ connect.Spec, stream
 		return err
 	}
 	return stream.Send(res)
+}
+
+func (h nodeServiceHandler) fanOut(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.FanOutRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	return h.svc.FanOut(ctx, &req, NodeServiceFanOutServerStream{stream: stream})
 }
 
 var (
