@@ -39,7 +39,7 @@ func newPass(v *View, now Time, limits Limits) *pass {
 	finder := &startFinder{ledger: ledger, calendar: calendar, timeline: timeline, supply: supply, demands: &v.demands, scratch: &v.scratch.search}
 	victims := &victimSearch{now: now, inventory: &v.inventory, claims: v.claims, state: &v.preemption, timeline: timeline, finder: finder}
 
-	starter := &starter{ledger: ledger, fitter: fitter, timeline: timeline, quotas: quotas, boots: boots, decisions: decisions}
+	starter := &starter{nodes: v.nodes, ledger: ledger, fitter: fitter, timeline: timeline, quotas: quotas, boots: boots, decisions: decisions}
 	var provider *provisioner
 	if supply != nil {
 		provider = &provisioner{idx: v.idx, supply: supply, fitter: fitter, quotas: quotas, starter: starter, boots: boots}

@@ -1,6 +1,9 @@
 package sched
 
-import "slices"
+import (
+	"math/bits"
+	"slices"
+)
 
 // A quota with CountsNodesOnce counts a node once, however many of its jobs share it. A job that starts now therefore needs only
 // the nodes that the quota does not have yet. Holds and backfill reservations are for nodes that are not known yet, and count all.
@@ -86,6 +89,9 @@ func (st *starter) startOnCountedNodes(q *query, s *classShape, short *shortfall
 	if !short.lacksNodes || s.whole || s.part.closed {
 		return false
 	}
+	if s.parts == nil && !st.ledger.free.hasAnyFor(s, st.slotsOf(short.quota)) { // As it mostly is, for every class that waits.
+		return false
+	}
 	counted := st.countedSlots(q, s, short)
 	if counted.count() == 0 {
 		return false
@@ -123,17 +129,26 @@ func (st *starter) countedSlots(q *query, s *classShape, short *shortfall) bitse
 // slotsOf returns the counted nodes of a quota as slots. Every class that waits for the quota asks, so the answer is kept.
 func (st *starter) slotsOf(q *quota) bitset {
 	if q.slots == nil {
-		counted, nodes := st.quotas.table.countedNodes(q), st.ledger.idx.nodes
-		q.slots = newBitset(len(nodes))
-		for slot, n := range nodes {
-			_, isCounted := counted[n.ID]
-			q.slots.put(slot, isCounted)
+		q.slots = newBitset(len(st.ledger.idx.nodes))
+		for id := range st.quotas.table.countedNodes(q) {
+			if n := st.nodes[id]; n != nil {
+				q.slots.set(n.slot)
+			}
 		}
 	}
 	return q.slots
 }
 
-// hasCandidateAmong is a quick test that spares the search if all counted nodes are full, as they mostly are for a job that waits.
+// hasAnyFor reports whether one of some slots may have the least CPUs of a shape free, and one its GPUs. It allocates nothing.
+func (free *state) hasAnyFor(s *classShape, slots bitset) bool {
+	isIn := func(levels []bitset, level int) bool {
+		return level < 0 || level < len(levels) && Mask(levels[level]).Overlaps(Mask(slots))
+	}
+	least := s.least()
+	return isIn(free.levels[s.typ], int(least.gpus)) && isIn(free.cpuLevels, bits.Len32(least.cpus)-1)
+}
+
+// hasCandidateAmong spares the search of the whole partition if none of some slots can take a part of the job.
 func (f *fitter) hasCandidateAmong(q *query, s *classShape, slots bitset) bool {
 	if s.parts != nil {
 		return true
@@ -141,6 +156,11 @@ func (f *fitter) hasCandidateAmong(q *query, s *classShape, slots bitset) bool {
 	narrow := *s
 	narrow.only = slots
 	search := f.newSearch(q)
-	_, count := search.candidates(&narrow, s.least())
-	return count > 0
+	candidates, _ := search.candidates(&narrow, s.least())
+	found := false
+	candidates.each(func(slot int) bool {
+		found = search.capacity(slot, s) > 0
+		return !found
+	})
+	return found
 }

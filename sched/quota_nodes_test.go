@@ -96,23 +96,39 @@ func TestElementsOfAnArrayShareANodeInOnePass(t *testing.T) {
 	}
 }
 
-// BenchmarkClassesThatWaitAtALimitOnNodes has 1,000 kinds of job wait for an account whose 100 nodes are full.
-func BenchmarkClassesThatWaitAtALimitOnNodes(b *testing.B) {
-	for name, countsOnce := range map[string]bool{"once": true, "for each job": false} {
-		b.Run(name, func(b *testing.B) {
-			v := cluster(10_000, 1)
-			for id := range JobID(100) {
-				runInLab(v, 5000+id, NodeID(id+1))
-			}
-			quota := nodeQuota(100, 100)
-			quota.CountsNodesOnce = countsOnce
-			v.SetQuota(quota)
-			for id := range JobID(1000) {
-				v.SetJob(labJob(id+1, 1, 1, 60+uint32(id)))
-			}
-			for b.Loop() {
-				v.Plan(0, DefaultLimits())
-			}
-		})
+// blockedClasses has so many kinds of job wait for an account whose 100 nodes are full: of GPUs if each has one, else of memory.
+func blockedClasses(classes JobID, gpus int, countsOnce bool) *View {
+	v := cluster(10_000, gpus)
+	for id := range JobID(100) {
+		runInLab(v, 5000+id, NodeID(id+1))
+		n := v.nodes[NodeID(id+1)].Node
+		n.UsedMemoryMB = n.MemoryMB
+		v.SetNode(n)
 	}
+	quota := nodeQuota(100, 100)
+	quota.CountsNodesOnce = countsOnce
+	v.SetQuota(quota)
+	for id := range classes {
+		j := labJob(id+1, 1, 1, 60+uint32(id))
+		j.Request.MemoryPerNodeMB = 1
+		v.SetJob(j)
+	}
+	v.Plan(0, DefaultLimits())
+	return v
+}
+
+func TestClassesThatWaitAtALimitOnFullNodesAllocateNothingToLookAtThem(t *testing.T) {
+	allocations := func(countsOnce bool) float64 {
+		v := blockedClasses(300, 1, countsOnce)
+		return testing.AllocsPerRun(2, func() { v.Plan(0, DefaultLimits()) })
+	}
+	if once, each := allocations(true), allocations(false); once > each+150 {
+		t.Errorf("a pass allocates %v times if shared nodes count once, and %v times otherwise", once, each)
+	}
+}
+
+func BenchmarkClassesThatWaitAtALimitOnNodes(b *testing.B) {
+	b.Run("for each job", func(b *testing.B) { benchmarkPlan(b, blockedClasses(1000, 1, false), DefaultLimits()) })
+	b.Run("once", func(b *testing.B) { benchmarkPlan(b, blockedClasses(1000, 1, true), DefaultLimits()) })
+	b.Run("once with free GPUs", func(b *testing.B) { benchmarkPlan(b, blockedClasses(1000, 8, true), DefaultLimits()) })
 }

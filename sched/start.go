@@ -5,6 +5,7 @@ import "sort"
 // starter starts jobs: it gets nodes from the fitter, charges the quotas, allocates the devices and records the
 // placement.
 type starter struct {
+	nodes     map[NodeID]*node
 	ledger    *ledger
 	fitter    *fitter
 	timeline  *timeline
