@@ -46,7 +46,10 @@ func (m *Member[V]) Propose(ctx context.Context, cmd *logv1.Command) (*logv1.Res
 	if size := entrySize(len(data)); size > maxEntryBytes {
 		return nil, fmt.Errorf("%w: it has %d bytes, and an entry can have at most %d; upload large contents in chunks", ErrTooLarge, size, maxEntryBytes)
 	}
-	p := &proposal{data: data, launches: launches(cmd), canWait: canWait(cmd), gathering: gatheringOf(cmd), done: make(chan outcome, 1)}
+	p := &proposal{
+		data: data, launches: launches(cmd), canWait: canWait(cmd), isFirst: goesFirst(cmd), gathering: gatheringOf(cmd),
+		done: make(chan outcome, 1),
+	}
 	if err := m.queue.put(p); err != nil {
 		return nil, err
 	}
@@ -77,6 +80,10 @@ func launches(cmd *logv1.Command) bool {
 	}
 	return false
 }
+
+// goesFirst tells whether a command passes all that wait, also if the queue is full. A lease is granted only after a commit, and the
+// leader proposes a Tick if no other of its commands has committed. Each of its loops has at most one in the queue.
+func goesFirst(cmd *logv1.Command) bool { return cmd.GetTick() != nil && cmd.DecidedInTerm != 0 }
 
 // canWait tells whether a command may wait for the entry in flight instead of taking the second lane. An entry costs every member two
 // fsyncs. The reports of a job's nodes arrive within moments of each other, and the lane stays free for a user's request.

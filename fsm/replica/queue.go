@@ -19,6 +19,7 @@ type proposal struct {
 	data      []byte
 	launches  bool
 	canWait   bool
+	isFirst   bool
 	gathering gathering
 	queuedAt  time.Time
 	done      chan outcome // capacity 1; written once
@@ -50,13 +51,17 @@ func newQueue(commands, bytes int) *queue {
 
 func (q *queue) put(p *proposal) error {
 	q.mu.Lock()
-	if len(q.items) >= q.maxCommands || q.bytes+len(p.data) > q.maxBytes {
+	if isFull := len(q.items) >= q.maxCommands || q.bytes+len(p.data) > q.maxBytes; isFull && !p.isFirst {
 		n, b := len(q.items), q.bytes
 		q.mu.Unlock()
 		return fmt.Errorf("%w: %d with %d bytes; try again later", ErrBusy, n, b)
 	}
 	p.queuedAt = time.Now()
-	q.items = append(q.items, p)
+	if p.isFirst {
+		q.items = slices.Insert(q.items, 0, p)
+	} else {
+		q.items = append(q.items, p)
+	}
 	q.bytes += len(p.data)
 	q.mu.Unlock()
 	q.signal()

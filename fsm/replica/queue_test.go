@@ -1,6 +1,29 @@
 package replica
 
-import "testing"
+import (
+	"errors"
+	"testing"
+
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+)
+
+func TestTheTickThatRenewsLeasesPassesAFullQueue(t *testing.T) {
+	q := newQueue(2*maxEntryCommands, 2*maxEntryBytes)
+	var err error
+	for err == nil {
+		err = q.put(&proposal{data: []byte{1}, isFirst: goesFirst(&logv1.Command{Op: &logv1.Command_SubmitJobs{}})})
+	}
+	if !errors.Is(err, ErrBusy) {
+		t.Fatal(err)
+	}
+	tick := &proposal{data: []byte{1}, isFirst: goesFirst(&logv1.Command{DecidedInTerm: 1, Op: &logv1.Command_Tick{Tick: &logv1.Tick{}}})}
+	if err := q.put(tick); err != nil {
+		t.Fatal(err)
+	}
+	if q.beginEntry()[0] != tick {
+		t.Error("the next entry does not begin with the tick")
+	}
+}
 
 func TestOnlyUrgentCommandsOrAFullEntryTakeTheSecondLane(t *testing.T) {
 	q := newQueue(2*maxEntryCommands, 2*maxEntryBytes)
