@@ -252,3 +252,45 @@ func TestALongQueueHoldsNoRecoveryUp(t *testing.T) {
 		}
 	})
 }
+
+// Jobs must translate as from scratch, and a limit must not have them translated again.
+func TestAChangeOfAPartitionTranslatesJobsOnlyIfItMattersToThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil, Faults{})
+		defer r.end()
+		r.cluster(1)
+		r.depose()
+		configure := func(change func(*apiv1.Configuration)) {
+			c := proto.CloneOf(r.log.View().Configuration())
+			change(c)
+			r.must(&logv1.Command{Op: &logv1.Command_Configure{Configure: &logv1.Configure{Configuration: c}}})
+		}
+		configure(func(c *apiv1.Configuration) {
+			c.Partitions = append(c.Partitions[:1], &apiv1.Partition{Name: "other", Nodes: "ALL"})
+		})
+		s := spec(1)
+		s.Partitions = []string{r.log.View().DefaultPartition().Name, "other"}
+		r.submit(s)
+		translated := 0
+		m := &mirror.Mirror{LeavesOut: func(*apiv1.Job) bool { translated++; return false }}
+		m.Follow(r.log.View())
+		for i, c := range []struct {
+			change  *apiv1.Partition
+			matters bool
+		}{
+			{&apiv1.Partition{MaxTimeS: 660}, false},
+			{&apiv1.Partition{MaxNodes: 3, Down: true, Exclusive: true}, false},
+			{&apiv1.Partition{PriorityTier: 5}, true},
+			{&apiv1.Partition{MinNodes: 2}, true},
+		} {
+			configure(func(all *apiv1.Configuration) { proto.Merge(all.Partitions[1], c.change) })
+			translated = 0
+			m.Follow(r.log.View())
+			fresh := &mirror.Mirror{}
+			fresh.Follow(r.log.View())
+			if a, b := m.View().Dump(), fresh.View().Dump(); a != b || c.matters != (translated > 0) {
+				t.Errorf("change %d translates %d jobs; by changes\n%s\nfrom scratch\n%s", i, translated, a, b)
+			}
+		}
+	})
+}

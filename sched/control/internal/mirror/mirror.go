@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm"
@@ -81,7 +82,7 @@ func (m *Mirror) Follow(v *fsm.View) (rebuilt bool) {
 		return true
 	}
 	regroup := records.CompareRevisions(v.ConfigurationRevision(), m.configured) != 0
-	if regroup { // The network may be another.
+	if regroup && !proto.Equal(v.Configuration().GetSettings(), m.customs.configuration.GetSettings()) { // The network may be another.
 		for n := range v.Nodes() {
 			m.followNode(v, n.Number)
 		}

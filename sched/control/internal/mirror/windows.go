@@ -3,6 +3,8 @@ package mirror
 import (
 	"cmp"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/parts/launch"
 	"github.com/muster-hpc/muster/fsm/preempt"
@@ -27,6 +29,23 @@ type customs struct {
 	level uint32
 	book  *reserve.Book
 	rules *preempt.Rules
+	// configuration is the newest that was seen. at has the revision of the last one that mattered to jobs.
+	configuration *apiv1.Configuration
+}
+
+// isSameForJobs reports whether jobs translate alike under two configurations. It leaves out the fields of partitions that only the
+// planner's partitions have, or that apply at submission. Any other field, also a new one, counts.
+func isSameForJobs(a, b *apiv1.Configuration) bool {
+	forJobs := func(c *apiv1.Configuration) *apiv1.Configuration {
+		c = proto.CloneOf(c)
+		for _, p := range c.GetPartitions() {
+			p.Down, p.Exclusive, p.Hidden, p.IsDefault = false, false, false, false
+			p.MaxTimeS, p.DefaultTimeS, p.MaxNodes = 0, 0, 0
+			p.DefaultMemoryPerCpuMb, p.MaxMemoryPerCpuMb, p.MaxCpusPerNode, p.MaxCpusPerSocket = 0, 0, 0, 0
+		}
+		return c
+	}
+	return a == b || proto.Equal(forJobs(a), forJobs(b))
 }
 
 // followRules brings the customs up to a view. It returns true if all jobs must be translated again.
@@ -34,11 +53,14 @@ func (m *Mirror) followRules(v *fsm.View) bool {
 	at := [5]state.Rev{v.EntriesChanged(state.EntryReservation), state.RevOf(v.ConfigurationRevision()), v.EntriesChanged(state.EntryQos),
 		v.EntriesChanged(state.EntryUserGroups), v.EntriesChanged(state.EntryAccount)}
 	old := m.customs
+	if old.book != nil && isSameForJobs(old.configuration, v.Configuration()) {
+		at[1] = old.at[1]
+	}
 	if old.book != nil && at == old.at && v.Level() == old.level {
-		m.customs.rules = old.rules.At(v)
+		m.customs.rules, m.customs.configuration = old.rules.At(v), v.Configuration()
 		return false
 	}
-	next := customs{at: at, level: v.Level(), book: old.book}
+	next := customs{at: at, level: v.Level(), book: old.book, configuration: v.Configuration()}
 	if old.book == nil || at[0] != old.at[0] {
 		next.book = reservations.BookOf(v)
 		var windows []sched.Window
