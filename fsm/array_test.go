@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 
@@ -245,8 +246,8 @@ func TestAfterWithATimeIsABeginTime(t *testing.T) {
 	}
 }
 
-// A chain, however long, is cancelled in the entry in which its first job fails.
-func TestALongChainEndsAtOnce(t *testing.T) {
+// A chain, however long, is cancelled to its end when its first job fails, also by a controller that starts from a snapshot meanwhile.
+func TestALongChainEndsOverSeveralEntries(t *testing.T) {
 	r := twoNodes(t)
 	first := r.submit(alice, batchSpec())
 	last := first
@@ -256,6 +257,15 @@ func TestALongChainEndsAtOnce(t *testing.T) {
 		last = r.submit(alice, spec)
 	}
 	r.run(first, 1)
+	if s := r.status(last); s.State != jobPending {
+		t.Errorf("after one entry the last one is %s", text(s))
+	}
+	if err := r.m.Restore(bytes.NewReader(snapshotOf(t, r.check()))); err != nil {
+		t.Fatal(err)
+	}
+	for r.m.s.FirstDependencyReview() != nil {
+		r.must(member, &logv1.ResolveDependencies{})
+	}
 	if s := r.status(last); s.State != jobCancelled {
 		t.Errorf("the last one is %s", text(s))
 	}

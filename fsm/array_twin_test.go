@@ -298,7 +298,7 @@ func (w *arrayWalk) step() {
 					u.left[i].Never = false
 				}
 				// Which namesakes a requeued singleton waits for has its own test; the twin follows the conditions from here.
-				if job := w.record(u); job.Status.State == jobPending && slices.ContainsFunc(job.Spec.Dependencies, depend.IsSingleton) {
+				if job := w.record(u); job.Status.State == jobPending && slices.ContainsFunc(job.Spec.Dependencies, dependency.IsSingleton) {
 					u.left, u.anyOf = depend.OpenConditions(job)
 				}
 			}

@@ -182,6 +182,9 @@ func (m *Machine) prune(p *logv1.Prune) *logv1.Result {
 		if job == nil || !state.Ended(job.Status.State) || job.Status.Completing {
 			continue
 		}
+		if m.s.Level() >= level.BoundedEntries && m.s.IsAwaited(job) {
+			continue
+		}
 		blobs.Release(m.store.Tx, blobs.OfSpec(job.Spec)...)
 		for step := range m.s.Steps(id) {
 			blobs.Release(m.store.Tx, step.Spec.EnvironmentBlob)

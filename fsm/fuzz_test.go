@@ -51,8 +51,10 @@ func logsOfADiagnosis(logs []fuzzedLog) []fuzzedLog {
 			attention := proto.CloneOf(log[i])
 			matters := []*logv1.AnnounceAttention_Matter{{Key: "job 1", Item: &apiv1.AttentionItem{}}}
 			attention.Op = &logv1.Command_AnnounceAttention{AnnounceAttention: &logv1.AnnounceAttention{Matters: matters}}
+			resolve := proto.CloneOf(log[i])
+			resolve.Op = &logv1.Command_ResolveDependencies{ResolveDependencies: &logv1.ResolveDependencies{}}
 			var longer []fuzzedLog
-			for _, last := range []*logv1.Command{review, repair, run, attention} {
+			for _, last := range []*logv1.Command{review, repair, run, attention, resolve} {
 				longer = append(longer, append(slices.Clone(log[:i+1]), last))
 			}
 			return longer

@@ -11,7 +11,7 @@ import (
 )
 
 // checkArrays checks that each element of an array belongs to one record, that only single ones have had nodes, and that nobody waits for what has
-// happened.
+// happened, unless a stored review has yet to tell them.
 func checkArrays(v *View) error {
 	covered := map[uint32]indexes.Set{}
 	for job := range v.Jobs(0) {
@@ -54,7 +54,7 @@ func checkWaiting(v *View, job *apiv1.Job) error {
 	}
 	all, _ := depend.OpenConditions(job)
 	for _, c := range all {
-		if now := c; !c.Never {
+		if now := c; !c.Never && v.DependencyReview(c.Job) == nil {
 			if result, _ := depend.VerdictOn(v, job, &now); result != depend.Waiting || now != c {
 				return fmt.Errorf("it waits for %s, which is known", c)
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/parts/store"
 	"github.com/muster-hpc/muster/fsm/requests"
 	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -131,8 +132,11 @@ func (m *Machine) Apply(index, term uint64, entry []byte) ([]*logv1.Result, erro
 		return nil, err
 	}
 	results := make([]*logv1.Result, len(commands))
+	m.store.Budget = store.Budget{}
+	var previous *logv1.Command
 	for i, cmd := range commands {
-		m.attempts.BeginDrafts(i > 0 && commands[i-1].GetReportTasks() != nil, cmd.GetReportTasks() != nil)
+		m.attempts.BeginDrafts(previous, cmd)
+		previous = cmd
 		if results[i], err = m.command(index, term, uint32(i), cmd, needs[i]); err != nil {
 			m.stopped = &EntryError{index, i, callOf(cmd).name, err}
 			return nil, m.stopped

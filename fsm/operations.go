@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/usergroups"
 	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/notify"
+	"github.com/muster-hpc/muster/fsm/parts/depend"
 	"github.com/muster-hpc/muster/fsm/parts/devices"
 	"github.com/muster-hpc/muster/fsm/parts/launch"
 	"github.com/muster-hpc/muster/fsm/parts/nodes"
@@ -73,6 +74,8 @@ var operations = map[protoreflect.Name]operation{
 	"start_step":      {apply: method((*launch.Manager).StartStep), callers: controllers},
 	"end_step":        {apply: method((*launch.Manager).EndStep), callers: controllers},
 	"explain_jobs":    {apply: method((*Machine).explainJobs), callers: controllers},
+
+	"resolve_dependencies": {apply: method((*depend.Manager).ResolveDependencies), callers: controllers},
 
 	// Nodes.
 	"join_node":        {apply: method((*nodes.Manager).Join), callers: controllersAndJoiningNode, host: checkJoiningHost},
@@ -133,7 +136,7 @@ func method[R any, M proto.Message](apply func(R, M) *logv1.Result) handler {
 }
 
 func receiverIn[R any](m *Machine) R {
-	for _, candidate := range [...]any{m.submit, m.reports, m.launch, m.updates, m.nodes, m.progress, m.devices, m.power, m.restore, m} {
+	for _, candidate := range [...]any{m.submit, m.reports, m.launch, m.updates, m.nodes, m.progress, m.devices, m.power, m.restore, m.depend, m} {
 		if receiver, ok := candidate.(R); ok {
 			return receiver
 		}

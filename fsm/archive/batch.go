@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/blobs"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/outputs"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -50,6 +51,9 @@ func MayLeaveState(v *state.View, job *apiv1.Job) bool {
 		return false
 	}
 	if status.ArrayJobId != 0 && v.ArrayUse(status.ArrayJobId).Active > 0 {
+		return false
+	}
+	if v.Level() >= level.BoundedEntries && v.IsAwaited(job) { // A stored review has yet to tell the waiting jobs.
 		return false
 	}
 	if len(status.VerifiedCheckpoints.GetActiveJobIds()) > 0 { // Their ends release pins, and may submit the last evaluation.

@@ -413,6 +413,8 @@ const (
 	BoundedSecrets = 13
 	// KeptBounds makes drains and reservations end when their last change says.
 	KeptBounds = 13
+	// BoundedEntries spreads changes of many jobs, and what follows for the jobs that depend on them, over several log entries.
+	BoundedEntries = 13
 	// SlurmDetails follows Slurm in limits on submissions, names of accounts, and preemption within a QOS.
 	SlurmDetails = 13
 	// TrueFigures keeps small losses, the largest rise of the loss, and the time for which a step was suspended.

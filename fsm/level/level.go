@@ -88,6 +88,8 @@ var operationLevels = map[protoreflect.Name]uint32{
 	"review_repair":  Repairs,
 
 	"review_run": ContinuedRuns,
+
+	"resolve_dependencies": BoundedEntries,
 }
 
 var fieldLevels = map[protoreflect.FullName]uint32{
@@ -683,6 +685,11 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 
 	"muster.api.v1.Settings.tree_width":    StepTrees,
 	"muster.api.v1.PreparedNode.pmi_width": StepTrees,
+
+	"muster.log.v1.CancelJobs.bookmark":     BoundedEntries,
+	"muster.log.v1.UpdateJobs.bookmark":     BoundedEntries,
+	"muster.log.v1.Result.remainder":        BoundedEntries,
+	"muster.log.v1.Entry.dependency_review": BoundedEntries,
 
 	"muster.api.v1.ProgressSample.loss_femtos": TrueFigures,
 	"muster.api.v1.LossRange.lowest_femtos":    TrueFigures,

@@ -125,7 +125,7 @@ func FindProducers(v *state.View, job *apiv1.Job, c dependency.Condition) []*api
 		if own.Count() == 1 {
 			producers = append(producers, v.Element(c.Job, own.First()))
 		}
-	default:
+	case v.ArrayUse(c.Job).Published > 0:
 		for other := range v.ArrayRecords(c.Job, false) {
 			if v.Level() >= level.WholeResults && !IsProducerFor(other, job) {
 				continue

@@ -7,15 +7,5 @@ import (
 
 // HasFailedDependency reports whether what a job depends on can no longer happen.
 func HasFailedDependency(s *apiv1.JobStatus) bool {
-	if s.Dependency == "" {
-		return false
-	}
-	all, anyOf, err := dependency.Parse(s.Dependency)
-	never := 0
-	for _, c := range all {
-		if c.Never {
-			never++
-		}
-	}
-	return err == nil && never > 0 && (!anyOf || never == len(all))
+	return dependency.IsImpossible(s.Dependency)
 }

@@ -20,6 +20,8 @@ import (
 type ArrayUse struct {
 	// Active have not ended; Placed have nodes; Unbegun have neither started nor ended; Failed have ended, and not well; Ended have ended.
 	Active, Placed, Unbegun, Failed, Ended uint32
+	// Published have outputs.
+	Published uint32
 }
 
 type arrayCount struct {
@@ -46,34 +48,6 @@ func lessElement(a, b elementKey) bool {
 		return b.many
 	case a.first != b.first:
 		return a.first < b.first
-	default:
-		return a.job < b.job
-	}
-}
-
-// waiter is a job that waits for another. Part says for what of that: see the constants.
-type waiter struct {
-	on    uint64 // a job's id, or the name of a singleton
-	part  uint32
-	order uint32
-	job   uint32
-}
-
-const (
-	// partWhole: the job, or all elements of the array. partSame: the element with the same index.
-	partWhole, partSame = 0, 1
-	// partElement is added to the index of a single element.
-	partElement = 2
-)
-
-func lessWaiter(a, b waiter) bool {
-	switch {
-	case a.on != b.on:
-		return a.on < b.on
-	case a.part != b.part:
-		return a.part < b.part
-	case a.order != b.order:
-		return a.order < b.order
 	default:
 		return a.job < b.job
 	}
@@ -123,55 +97,35 @@ func nameOf(j *apiv1.Job) uint64 {
 	return xxhash.Sum64(append(b, j.Spec.GetName()...)) | 1<<63
 }
 
-// waits returns the conditions for which a job still waits.
-func waits(j *apiv1.Job) []dependency.Condition {
-	if j == nil || j.Status.Dependency == "" || j.Status.State != apiv1.JobState_JOB_STATE_PENDING {
-		return nil
+// nameKeys returns a job's keys in the index of names; the job may be nil. A key that it does not have is zero.
+func nameKeys(j *apiv1.Job) (keys [2]namesake) {
+	if j == nil || Ended(j.Status.State) {
+		return keys
 	}
-	all, _, err := dependency.Parse(j.Status.Dependency)
-	if err != nil {
-		panic(fmt.Sprintf("fsm/state: job %d has the dependency %q: %v", j.Id, j.Status.Dependency, err)) // Apply writes it, and job reads it.
+	keys[0] = namesake{nameOf(j), Array(j), j.Id}
+	isFreeSingleton := j.Status.Dependency == "" && slices.ContainsFunc(j.Spec.Dependencies, dependency.IsSingleton)
+	if j.Status.State != apiv1.JobState_JOB_STATE_PENDING || isFreeSingleton {
+		keys[1] = namesake{underWay(keys[0].name), Array(j), j.Id}
 	}
-	return all
+	return keys
 }
 
-func waiterOf(j *apiv1.Job, c dependency.Condition) waiter {
-	w := waiter{on: uint64(c.Job), order: Array(j), job: j.Id}
-	switch {
-	case c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_SINGLETON:
-		w.on = nameOf(j)
-	case c.One:
-		w.part = partElement + c.Element
-	case c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_CORRESPONDING:
-		w.part = partSame
-	}
-	return w
-}
+// underWay returns the name under which the index has those namesakes again that have begun, or are singletons that may.
+func underWay(name uint64) uint64 { return name &^ (1 << 63) }
 
-// indexWaits brings the index of those that wait up to a job's change. One of them may be nil.
-func (s *State) indexWaits(old, now *apiv1.Job) {
-	if old != nil && now != nil && old.Status.Dependency == now.Status.Dependency && old.Status.State == now.Status.State && old.Spec.Name == now.Spec.Name {
-		return
-	}
-	for _, c := range waits(old) {
-		s.waiting.Delete(waiterOf(old, c))
-	}
-	for _, c := range waits(now) {
-		s.waiting.Put(waiterOf(now, c)) // Also what can't happen any more: it is open again when the other job is queued again.
-	}
-}
-
-// indexName does the same for the index of names.
+// indexName brings the index of names up to a job's change. One of them may be nil.
 func (s *State) indexName(old, now *apiv1.Job) {
-	was, is := old != nil && !Ended(old.Status.State), now != nil && !Ended(now.Status.State)
-	if was && is && old.Spec.Name == now.Spec.Name {
-		return
-	}
-	if was {
-		s.names.Delete(namesake{nameOf(old), Array(old), old.Id})
-	}
-	if is {
-		s.names.Put(namesake{nameOf(now), Array(now), now.Id})
+	before, after := nameKeys(old), nameKeys(now)
+	for i := range before {
+		if before[i] == after[i] {
+			continue
+		}
+		if before[i] != (namesake{}) {
+			s.names.Delete(before[i])
+		}
+		if after[i] != (namesake{}) {
+			s.names.Put(after[i])
+		}
 	}
 }
 
@@ -190,7 +144,7 @@ func (u *ArrayUse) count(j *apiv1.Job, by uint32) {
 	}{
 		{&u.Active, !ended}, {&u.Ended, ended}, {&u.Failed, ended && st.State != apiv1.JobState_JOB_STATE_COMPLETED},
 		{&u.Placed, st.State == apiv1.JobState_JOB_STATE_CONFIGURING || st.State == apiv1.JobState_JOB_STATE_RUNNING},
-		{&u.Unbegun, !ended && st.StartTime == nil},
+		{&u.Unbegun, !ended && st.StartTime == nil}, {&u.Published, st.OutputsBlob != ""},
 	} {
 		if n.is {
 			*n.field += by
@@ -313,10 +267,29 @@ func (v *View) ArrayRecords(array uint32, active bool) iter.Seq[*apiv1.Job] {
 	}
 }
 
+// ArrayRecordIDs returns the ids of the records that ArrayRecords yields.
+func (v *View) ArrayRecordIDs(array uint32, active bool) (ids []uint32) {
+	for key := range v.elements.From(elementKey{array: array}) {
+		if key.array != array || active && key.ended {
+			break
+		}
+		ids = append(ids, key.job)
+	}
+	return ids
+}
+
 // ElementRecords returns the records that stand for any of some elements of an array, in the order of ArrayRecords. active: only those that have
 // not ended.
 func (v *View) ElementRecords(array uint32, some indexes.Set, active bool) []*apiv1.Job {
 	var records []*apiv1.Job
+	for _, id := range v.ElementRecordIDs(array, some, active) {
+		records = append(records, v.Job(id))
+	}
+	return records
+}
+
+// ElementRecordIDs returns their ids.
+func (v *View) ElementRecordIDs(array uint32, some indexes.Set, active bool) (ids []uint32) {
 	for _, ended := range []bool{false, true} {
 		if active && ended {
 			break
@@ -326,7 +299,7 @@ func (v *View) ElementRecords(array uint32, some indexes.Set, active bool) []*ap
 				break
 			}
 			if some.Contains(key.first) {
-				records = append(records, v.Job(key.job))
+				ids = append(ids, key.job)
 			}
 		}
 		for key := range v.elements.From(elementKey{array: array, ended: ended, many: true}) {
@@ -337,41 +310,11 @@ func (v *View) ElementRecords(array uint32, some indexes.Set, active bool) []*ap
 				continue
 			}
 			if in, _ := Elements(v.Job(key.job)).Split(some); !in.Empty() {
-				records = append(records, v.Job(key.job))
+				ids = append(ids, key.job)
 			}
 		}
 	}
-	return records
-}
-
-// WaitingFor returns the ids of the jobs that wait for a job or array as a whole, for the elements of the array that have the same index as theirs,
-// and for any of some elements of it.
-func (v *View) WaitingFor(job uint32, elements indexes.Set) (whole, same, some []uint32) {
-	for w := range v.waiting.From(waiter{on: uint64(job)}) {
-		switch {
-		case w.on != uint64(job) || w.part > partElement+elements.Last():
-			return whole, same, some
-		case w.part == partWhole:
-			whole = append(whole, w.job)
-		case w.part == partSame:
-			same = append(same, w.job)
-		case elements.Contains(w.part - partElement):
-			some = append(some, w.job)
-		}
-	}
-	return whole, same, some
-}
-
-// Singletons yields the jobs that wait until no earlier one of their name and user is left, of the name and user of a job, in the order of submission.
-func (v *View) Singletons(j *apiv1.Job) iter.Seq[*apiv1.Job] {
-	name := nameOf(j)
-	return func(yield func(*apiv1.Job) bool) {
-		for w := range v.waiting.From(waiter{on: name}) {
-			if w.on != name || !yield(v.Job(w.job)) {
-				return
-			}
-		}
-	}
+	return ids
 }
 
 // Predecessor returns a job of the same name and user that was submitted before and has not ended, or nil.
@@ -402,12 +345,12 @@ func (v *View) checkArrays() error {
 			uses[array] = use
 			elements = append(elements, elementKeyOf(j))
 		}
-		for _, c := range waits(j) {
-			waiting = append(waiting, waiterOf(j, c))
-		}
+		waiting = append(waiting, waiterKeys(j)...)
 		waiting = append(waiting, holderKeys(j)...)
-		if !Ended(j.Status.State) {
-			names = append(names, namesake{nameOf(j), Array(j), j.Id})
+		for _, key := range nameKeys(j) {
+			if key != (namesake{}) {
+				names = append(names, key)
+			}
 		}
 		if by, has := StartBy(j); has {
 			deadlines = append(deadlines, startBy{by, j.Id})
@@ -457,8 +400,14 @@ func sameKeys[K comparable](what string, want []K, got iter.Seq[K], less func(a,
 }
 
 // Successors yields the jobs of the same name and user that were submitted after a job and have not ended.
-func (v *View) Successors(j *apiv1.Job) iter.Seq[*apiv1.Job] {
-	name := nameOf(j)
+func (v *View) Successors(j *apiv1.Job) iter.Seq[*apiv1.Job] { return v.successors(j, nameOf(j)) }
+
+// SuccessorsUnderWay yields those of them that are not pending, or are singletons that wait for no job.
+func (v *View) SuccessorsUnderWay(j *apiv1.Job) iter.Seq[*apiv1.Job] {
+	return v.successors(j, underWay(nameOf(j)))
+}
+
+func (v *View) successors(j *apiv1.Job, name uint64) iter.Seq[*apiv1.Job] {
 	return func(yield func(*apiv1.Job) bool) {
 		for key := range v.names.From(namesake{name: name, order: Array(j) + 1}) {
 			if key.name != name {

@@ -45,6 +45,7 @@ const (
 	EntryIncident
 	EntryNodeEvent
 	EntryMachine
+	EntryDependencyReview
 	entryKinds
 )
 
@@ -62,6 +63,7 @@ var entryNames = [entryKinds]string{
 	"groups", "reservationusage",
 	"incident", "nodeevent",
 	"machine",
+	"dependencyreview",
 }
 
 // String returns the kind as it is written in keys.
@@ -223,6 +225,8 @@ func itemKind(e *logv1.Entry) EntryKind {
 		return EntryIncident
 	case *logv1.Entry_NodeEvent:
 		return EntryNodeEvent
+	case *logv1.Entry_DependencyReview:
+		return EntryDependencyReview
 	default:
 		return entryKinds
 	}

@@ -18,33 +18,25 @@ func (v *View) InputHolders(producer uint32) []uint32 {
 		if w.on != on {
 			break
 		}
-		ids = append(ids, w.job)
+		ids = append(ids, w.Job)
 	}
 	return ids
 }
 
 // indexInputs updates the index for a job's change. Either record may be nil.
 func (s *State) indexInputs(old, now *apiv1.Job) {
-	before, after := holderKeys(old), holderKeys(now)
-	if slices.Equal(before, after) {
-		return
-	}
-	for _, key := range before {
-		s.waiting.Delete(key)
-	}
-	for _, key := range after {
-		s.waiting.Put(key)
-	}
+	s.replaceWaiters(holderKeys(old), holderKeys(now))
 }
 
-// holderKeys returns a key for each job or array whose outputs a pending job holds.
+// holderKeys returns a key for each job or array whose outputs a pending job holds, sorted.
 func holderKeys(job *apiv1.Job) []waiter {
 	if job.GetStatus().GetState() != apiv1.JobState_JOB_STATE_PENDING {
 		return nil
 	}
 	var keys []waiter
 	for _, input := range job.Status.Inputs {
-		keys = append(keys, waiter{on: holdsOutputsOf | uint64(input.JobId), job: job.Id})
+		keys = append(keys, waiter{holdsOutputsOf | uint64(input.JobId), Waiter{Job: job.Id}})
 	}
+	slices.SortFunc(keys, compareWaiters)
 	return slices.Compact(keys)
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"math/bits"
@@ -50,10 +51,16 @@ func (s *NodeSet) with(number uint32) *NodeSet {
 	if s.Has(number) {
 		return s
 	}
-	words := make([]uint64, max(len(s.words), int(number/64)+1))
-	copy(words, s.words)
-	words[number/64] |= 1 << (number % 64)
-	return &NodeSet{words: words, count: s.count + 1}
+	next := &NodeSet{words: slices.Clone(s.words), count: s.count}
+	next.add(number)
+	return next
+}
+
+// add is for a set that nobody else has yet, and a number that it lacks.
+func (s *NodeSet) add(number uint32) {
+	s.words = append(s.words, make([]uint64, max(0, int(number/64)+1-len(s.words)))...)
+	s.words[number/64] |= 1 << (number % 64)
+	s.count++
 }
 
 // partition is a partition's configuration with its nodes. names is nil if all nodes belong to it.
@@ -90,17 +97,40 @@ func ExpandPartition(p *apiv1.Partition) (names []string, all bool, err error) {
 	return names, false, nil
 }
 
-func newPartition(config *apiv1.Partition) (*partition, error) {
+// partitionFor returns a partition with its nodes. It looks only at the nodes that a new host list names.
+func (v *View) partitionFor(config *apiv1.Partition) (*partition, error) {
+	for _, known := range v.partitions {
+		if known.config.Nodes == config.Nodes {
+			p := *known
+			p.config = config
+			return &p, nil
+		}
+	}
 	names, all, err := ExpandPartition(config)
 	if err != nil {
 		return nil, err
 	}
 	p := &partition{config: config, nodes: &NodeSet{}}
-	if !all {
+	var members []*apiv1.Node
+	if all {
+		members = slices.Collect(v.nodeRecords())
+	} else {
 		p.names = make(map[string]struct{}, len(names))
-		for _, name := range names {
-			p.names[name] = struct{}{}
+	}
+	for _, name := range names {
+		if n := v.nodeRecordByName(name); n != nil && !p.admits(name) {
+			members = append(members, n)
 		}
+		p.names[name] = struct{}{}
+	}
+	slices.SortFunc(members, func(a, b *apiv1.Node) int { return cmp.Compare(a.Number, b.Number) })
+	for _, n := range members {
+		if Removed(n) {
+			p.removed++
+			continue
+		}
+		p.classes = Count(p.classes, ClassOf(n.Spec), 1)
+		p.nodes.add(n.Number)
 	}
 	return p, nil
 }

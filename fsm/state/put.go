@@ -137,7 +137,7 @@ func (s *State) PutAttempt(a *apiv1.Attempt) {
 		s.live.Delete(key)
 	}
 	s.indexKeeping(key, a)
-	if old == nil || !slices.Equal(old.Unaccounted, a.Unaccounted) {
+	if old == nil || !isSameList(old.Unaccounted, a.Unaccounted) {
 		for _, n := range old.GetUnaccounted() {
 			s.onNode.Delete(nodeAttempt{n, key})
 		}
@@ -149,6 +149,12 @@ func (s *State) PutAttempt(a *apiv1.Attempt) {
 		s.tally.Hold(j, a)
 	}
 	s.changed(ChangeAttempt, key, 0, old.GetRevision(), a.Revision)
+}
+
+// isSameList does not read a list that two records share.
+func isSameList(a, b []uint32) bool {
+	isShared := len(a) == len(b) && len(a) > 0 && &a[0] == &b[0]
+	return isShared || slices.Equal(a, b)
 }
 
 // PutAccounted stores an attempt from whose unaccounted nodes one was taken out. It costs the same for any number of nodes.

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -207,7 +208,7 @@ func (s *State) SetHealthDrains(times []*timestamppb.Timestamp) { s.healthDrains
 func (s *State) Configure(c *apiv1.Configuration, revision *apiv1.Revision) error {
 	partitions := make([]*partition, 0, len(c.Partitions))
 	for _, config := range c.Partitions {
-		p, err := newPartition(config)
+		p, err := s.partitionFor(config)
 		if err != nil {
 			return err
 		}
@@ -217,13 +218,13 @@ func (s *State) Configure(c *apiv1.Configuration, revision *apiv1.Revision) erro
 	if err != nil {
 		return err
 	}
+	// A node's desired set is made of the settings, and of nothing else in the configuration.
+	if s.configuration == nil || !proto.Equal(s.configuration.Settings, c.Settings) {
+		s.touchAll()
+	}
 	s.configuration, s.configuredAt, s.partitions, s.network = c, revision, partitions, network
 	s.settings, s.rules = Defaults(c.Settings), networkRules(c.Settings)
 	s.countPartitions()
-	for n := range s.nodeRecords() {
-		s.admit(n, nil)
-	}
-	s.touchAll()
 	s.clusterChanged()
 	return nil
 }

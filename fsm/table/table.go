@@ -218,7 +218,13 @@ type tree[T any] interface {
 
 type bTree[T any] struct{ *btree.BTreeG[T] }
 
-func newTree[T any](less func(a, b T) bool) tree[T] { return bTree[T]{btree.NewG(degree, less)} }
+func newTree[T any](less func(a, b T) bool) tree[T] {
+	b := bTree[T]{btree.NewG(degree, less)}
+	if Visits != nil {
+		return countingTree[T]{b, Visits}
+	}
+	return b
+}
 
 func (b bTree[T]) ascend(yield func(T) bool)              { b.Ascend(yield) }
 func (b bTree[T]) ascendFrom(from T, yield func(T) bool)  { b.AscendGreaterOrEqual(from, yield) }

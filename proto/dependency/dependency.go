@@ -60,6 +60,11 @@ func Of(d *apiv1.Dependency) Condition {
 	return Condition{Kind: d.GetKind(), Job: d.GetJobId(), Element: d.GetArrayIndex(), One: d != nil && d.ArrayIndex != nil, DelayS: d.GetDelayS()}
 }
 
+// IsSingleton reports whether a dependency is on the older jobs of the same name and user.
+func IsSingleton(d *apiv1.Dependency) bool {
+	return d.GetKind() == apiv1.DependencyKind_DEPENDENCY_KIND_SINGLETON
+}
+
 // Message returns the condition as the API has it.
 func (c Condition) Message() *apiv1.Dependency {
 	d := &apiv1.Dependency{Kind: c.Kind, JobId: c.Job, DelayS: c.DelayS}
@@ -108,6 +113,15 @@ func Write(all []Condition, anyOf bool) string {
 		}
 	}
 	return string(b)
+}
+
+// HasFailed reports whether one of the conditions that Write has written can never be fulfilled.
+func HasFailed(text string) bool { return strings.Contains(text, never) }
+
+// IsImpossible reports whether the conditions that Write has written can never be fulfilled as a whole.
+func IsImpossible(text string) bool {
+	hasOpenAlternative := strings.Contains(text, "?") && strings.Contains(text, waits)
+	return HasFailed(text) && !hasOpenAlternative
 }
 
 // Parse reads conditions; anyOf: one of them is enough. An empty text has none.

@@ -96,3 +96,26 @@ func TestAJobThatCannotEndBeforeItsDeadlineIsEnded(t *testing.T) {
 		}
 	})
 }
+
+func TestTheLeaderFinishesTheDependenciesThatAnEntryLeaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil, Faults{})
+		defer r.end()
+		r.cluster(1)
+		held := spec(1)
+		held.Hold = true
+		first := r.submit(held)
+		last := first
+		for range 2000 {
+			s := spec(1)
+			s.KillOnInvalidDependency = true
+			s.Dependencies = []*apiv1.Dependency{{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_OK, JobId: last}}
+			last = r.submit(s)
+		}
+		r.must(&logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: &logv1.CancelJobs{JobIds: []uint32{first}}}})
+		r.eventually(time.Second, "the last job is cancelled", func() bool { return fsm.Ended(r.job(last).Status.State) })
+		if r.log.count(&logv1.Command_ResolveDependencies{}) == 0 {
+			t.Error("one entry has cancelled the whole chain")
+		}
+	})
+}

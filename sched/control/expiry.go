@@ -74,7 +74,7 @@ func expired(v *fsm.View, at time.Time, from uint32) (*logv1.Prune, uint32) {
 			next = j.Id
 			break
 		}
-		if finished(j) && j.Status.EndTime.AsTime().Before(oldest) {
+		if finished(j) && j.Status.EndTime.AsTime().Before(oldest) && !v.IsAwaited(j) {
 			p.JobIds = append(p.JobIds, j.Id)
 		}
 	}

@@ -36,6 +36,7 @@ func (r *leaderTerm) loops() []loop {
 		{name: "activity", begin: r.beginActivity, every: activityEvery},
 		{name: "reservations", begin: r.beginUpkeep, every: reserveEvery},
 		{name: "refill", begin: beginRefill, every: reserveEvery, followsChanges: true},
+		{name: "dependencies", begin: beginResolving, every: time.Second, followsChanges: true},
 		{name: "runs", begin: r.beginRuns, every: reviewRunsEvery},
 		{name: "charge", begin: beginCharging, every: chargeEvery},
 		{name: "expiry", begin: beginExpiry, every: expireEvery, run: r.afterRestore(r.expire)},

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
 // drafts are the lists with an element for each node that the reports of one log entry change. Stored records are immutable, so a change
@@ -17,13 +18,24 @@ type drafts struct {
 	exits                   draft[*apiv1.TaskExit]
 }
 
-// BeginDrafts is called before each command. Only a report that follows on another one in its entry may change that one's drafts.
-func (m *Manager) BeginDrafts(followsReport, isReport bool) {
-	d := &m.drafts
-	if !followsReport || !isReport {
+// isReport reports whether a command tells what has become of nodes or their tasks. Such commands come for each node of a job.
+func isReport(cmd *logv1.Command) bool {
+	switch cmd.GetOp().(type) {
+	case *logv1.Command_ReportTasks, *logv1.Command_FenceNode, *logv1.Command_JoinNode, *logv1.Command_UpdateNodes:
+		return true
+	default:
+		return false
+	}
+}
+
+// BeginDrafts is called before each command, with the one before it in its entry or nil. Only a report that follows on another one
+// may change that one's drafts.
+func (m *Manager) BeginDrafts(previous, cmd *logv1.Command) {
+	d, isOpen := &m.drafts, isReport(cmd)
+	if !isOpen || !isReport(previous) {
 		*d = drafts{}
 	}
-	d.unaccounted.isOpen, d.unreported.isOpen, d.kept.isOpen, d.exits.isOpen = isReport, isReport, isReport, isReport
+	d.unaccounted.isOpen, d.unreported.isOpen, d.kept.isOpen, d.exits.isOpen = isOpen, isOpen, isOpen, isOpen
 }
 
 // draft is the list that was last copied.
@@ -44,8 +56,12 @@ func (d *draft[T]) replace(list []T, from, to int, with ...T) []T {
 
 // without returns a list of nodes without one of them.
 func without(d *draft[uint32], nodes []uint32, node uint32) []uint32 {
-	for i := slices.Index(nodes, node); i >= 0; i = slices.Index(nodes, node) {
-		nodes = d.replace(nodes, i, i+1)
+	for from := 0; ; {
+		i := slices.Index(nodes[from:], node)
+		if i < 0 {
+			return nodes
+		}
+		from += i
+		nodes = d.replace(nodes, from, from+1)
 	}
-	return nodes
 }

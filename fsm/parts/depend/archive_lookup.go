@@ -30,9 +30,11 @@ func Dependents(v *state.View, cmd *logv1.Command) []Dependent {
 	if request.GetDependency() == nil && !request.GetRequeue() {
 		return dependents
 	}
+	isKnownOwner := map[uint32]bool{} // only looked up
 	for _, id := range archive.UpdatedIDs(request) {
 		job := v.Job(id)
-		if job != nil && request.GetDependency() != nil {
+		if job != nil && request.GetDependency() != nil && !isKnownOwner[job.Owner.Uid] {
+			isKnownOwner[job.Owner.Uid] = true
 			dependents = append(dependents, Dependent{job.Owner.Uid, conditionsOf(request.GetDependency().Dependencies)})
 		}
 		if request.GetRequeue() {

@@ -2,7 +2,6 @@ package depend
 
 import (
 	"fmt"
-	"slices"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/outputs"
+	"github.com/muster-hpc/muster/fsm/parts/store"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/dependency"
@@ -19,7 +19,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// What a job depends on is looked at when the other job starts or ends, in the same entry. JobStatus.dependency has what is left: a condition that was
+// What a job depends on is looked at when the other job starts or ends: see review.go. JobStatus.dependency has what is left: a condition that was
 // fulfilled stays so, whatever becomes of the other job. One that never can be is open again when the other job is queued again: so pipelines are repaired.
 
 // maxCycle bounds the jobs that are searched for a dependency cycle. A longer cycle shows as a chain that never starts.
@@ -42,7 +42,8 @@ func Conditions(all []*apiv1.Dependency, anyOf bool) string {
 // JobChanged notes that a job started or ended, or has another name: others may wait for that. old is the job as it was.
 func (m *Manager) JobChanged(old, now *apiv1.Job) {
 	if m.State.Level() >= level.Arrays && (old.Status.State != now.Status.State || old.Spec.Name != now.Spec.Name) {
-		m.moved = append(m.moved, move{old, now.Id, m.State.ArrayUse(now.Status.ArrayJobId).Failed == 1})
+		use := m.State.ArrayUse(now.Status.ArrayJobId)
+		m.moved = append(m.moved, move{old, now.Id, use.Failed == 1, decidesWhole(old, now, use)})
 	}
 }
 
@@ -52,6 +53,8 @@ type move struct {
 	id  uint32
 	// first: it may be the first of its array that failed.
 	first bool
+	// decidesWhole: the change may decide conditions on its whole array.
+	decidesWhole bool
 }
 
 // ReleaseWaiting looks at all that waited for what a command changed, and at what waited for these, until nothing changes any more.
@@ -69,36 +72,42 @@ func (m *Manager) ReleaseWaiting() {
 		if now.Status.State == records.JobPending && now.Status.Dependency != "" {
 			m.Reassess(now)
 		}
-		if now.Status.State == records.JobRunning || state.Ended(now.Status.State) {
+		if m.State.Level() >= level.BoundedEntries {
+			m.reviewWaiters(m.moved[i], now)
+		} else if now.Status.State == records.JobRunning || state.Ended(now.Status.State) {
 			m.releaseAfter(now, m.moved[i].first)
 		}
 		m.releaseSingletons(m.moved[i].old)
 		m.Evaluations.FollowEvaluations(now)
 	}
 	clear(m.moved)
-	m.moved = m.moved[:0]
+	m.moved, m.requeued, m.upstream = m.moved[:0], nil, nil
 }
 
 // Reopen opens the conditions again that could not be fulfilled because of how a job ended that is queued again, and its own.
 func (m *Manager) Reopen(now *apiv1.Job) {
-	m.openAgain(now, func(dependency.Condition) bool { return true })
-	whole, same, _ := m.State.WaitingFor(now.Id, indexes.Set{})
-	ids := slices.Concat(whole, same)
-	if array := now.Status.ArrayJobId; array != 0 {
-		whole, same, some := m.State.WaitingFor(array, state.Elements(now))
-		ids = slices.Concat(ids, whole, same, some)
+	m.openAndQueue(now, func(dependency.Condition) bool { return true })
+	if m.State.Level() < level.BoundedEntries {
+		m.reopenWaiters(now)
+		return
 	}
-	for _, id := range ids {
-		m.openAgain(m.State.Job(id), func(c dependency.Condition) bool {
-			return c.Job != 0 && (c.Job == now.Id || c.Job == now.Status.ArrayJobId)
-		})
+	if m.requeued == nil {
+		m.requeued = map[uint32]bool{}
+	}
+	m.requeued[now.Id], m.requeued[state.Array(now)] = true, true
+}
+
+// openAndQueue opens some conditions of a job that waits. They are looked at when the command is applied.
+func (m *Manager) openAndQueue(job *apiv1.Job, which func(dependency.Condition) bool) {
+	if m.openAgain(job, which) != nil {
+		m.moved = append(m.moved, move{old: job, id: job.Id})
 	}
 }
 
-// openAgain opens some conditions of a job that waits. They are looked at when the command is applied.
-func (m *Manager) openAgain(job *apiv1.Job, which func(dependency.Condition) bool) {
+// openAgain opens some conditions of a job that waits, and returns the job; nil if it has not changed.
+func (m *Manager) openAgain(job *apiv1.Job, which func(dependency.Condition) bool) *apiv1.Job {
 	if job == nil || job.Status.State != records.JobPending {
-		return
+		return nil
 	}
 	all, anyOf := OpenConditions(job)
 	open := false
@@ -108,53 +117,13 @@ func (m *Manager) openAgain(job *apiv1.Job, which func(dependency.Condition) boo
 		}
 	}
 	if !open {
-		return
+		return nil
 	}
-	m.ChangeJob(job, func(s *apiv1.JobStatus) {
+	m.Budget.Spend(store.RecordCost + len(all))
+	return m.ChangeJob(job, func(s *apiv1.JobStatus) {
 		s.Dependency, s.Sentence = dependency.Write(all, anyOf), ""
 		s.Reason = records.StandingReason(s)
 	})
-	m.moved = append(m.moved, move{old: job, id: job.Id})
-}
-
-// releaseAfter looks at those that wait for a job that has started or ended.
-func (m *Manager) releaseAfter(now *apiv1.Job, first bool) {
-	array := now.Status.ArrayJobId
-	if array != now.Id {
-		whole, same, _ := m.State.WaitingFor(now.Id, indexes.Set{})
-		m.reassessAll(whole)
-		m.reassessAll(same)
-	}
-	if array == 0 {
-		return
-	}
-	use, elements, ended := m.State.ArrayUse(array), state.Elements(now), state.Ended(now.Status.State)
-	whole, same, some := m.State.WaitingFor(array, elements)
-	m.handOver(now, whole)
-	m.reassessAll(some)
-	// Those that wait for all elements need to be told when the first one fails, and when the last one has begun or ended.
-	if use.Active == 0 || use.Unbegun == 0 || ended && first && now.Status.State != records.JobCompleted {
-		m.reassessAll(whole)
-	}
-	if !ended {
-		return
-	}
-	for _, id := range same {
-		job := m.State.Job(id)
-		if job.Status.ArrayJobId == 0 {
-			m.Reassess(job)
-		} else if some, _ := state.Elements(job).Split(elements); !some.Empty() {
-			m.OnPart(job, some, m.Reassess)
-		}
-	}
-}
-
-func (m *Manager) reassessAll(ids []uint32) {
-	for _, id := range ids {
-		if job := m.State.Job(id); job != nil && job.Status.State == records.JobPending {
-			m.Reassess(job)
-		}
-	}
 }
 
 // releaseSingletons looks at those that wait for jobs of a name and user to end, in order: when one still has to wait, so have all after it.
@@ -293,6 +262,7 @@ func (m *Manager) divide(job *apiv1.Job, c dependency.Condition) indexes.Set {
 	var alike indexes.Set // or all that are known, if the first one is not
 	var single []uint32
 	for _, other := range m.State.ElementRecords(c.Job, elements, false) {
+		m.Budget.Spend(1)
 		if s := standOfJob(m.View(), other); first.known && (s.ended != first.ended || s.failed != first.failed) {
 			continue
 		}
@@ -322,10 +292,14 @@ func submittedElements(v *state.View, array uint32) indexes.Set {
 // Reassess looks at what a waiting job depends on, and lets it go, or says that it will never start.
 func (m *Manager) Reassess(job *apiv1.Job) {
 	ledger.Inherit(m.Tx, job)
+	if m.State.Level() >= level.BoundedEntries {
+		job = m.reopenRequeued(job)
+	}
 	all, anyOf := OpenConditions(job)
 	if len(all) == 0 {
 		return
 	}
+	m.Budget.Spend(store.RecordCost + len(all))
 	for _, c := range all {
 		if others := m.divide(job, c); !others.Empty() {
 			m.OnPart(job, others, m.Reassess)
@@ -344,7 +318,7 @@ func (m *Manager) Reassess(job *apiv1.Job) {
 		if !c.Never {
 			result, from := VerdictOn(m.View(), job, &c)
 			if result == fulfilled {
-				producers = append(producers, outputs.FindProducers(m.View(), job, c)...)
+				producers = append(producers, m.findProducers(job, c)...)
 				done++
 				if records.Later(from, begin) {
 					begin = from
@@ -359,6 +333,7 @@ func (m *Manager) Reassess(job *apiv1.Job) {
 		remain = append(remain, c)
 	}
 	if len(producers) > 0 {
+		m.Budget.Spend(len(job.Status.Inputs))
 		job = m.ChangeJob(job, func(s *apiv1.JobStatus) { outputs.GiveInputs(m.Tx, s, producers) })
 	}
 	switch {
@@ -435,28 +410,31 @@ func RequirePending(job *apiv1.Job, why string) *apiv1.ErrorDetail {
 
 // cyclic reports whether a job would wait for itself through others, as far as that is looked at.
 func (m *Manager) cyclic(job *apiv1.Job, all []*apiv1.Dependency) bool {
+	if m.upstream == nil { // A command gives all its jobs the same dependencies, and changes no job that these lead to.
+		m.upstream = m.findUpstream(all)
+	}
+	return m.upstream[job.Id] || m.upstream[job.Status.ArrayJobId]
+}
+
+// findUpstream returns the jobs that some dependencies name, directly or through pending jobs.
+func (m *Manager) findUpstream(all []*apiv1.Dependency) map[uint32]bool {
 	seen := map[uint32]bool{} // only looked up
 	var queue []uint32
-	add := func(id uint32) {
-		if id != 0 && !seen[id] && len(queue) < maxCycle {
-			seen[id] = true
-			queue = append(queue, id)
-		}
-	}
-	for _, d := range all {
-		add(d.JobId)
-	}
-	for i := 0; i < len(queue); i++ {
-		if queue[i] == job.Id || queue[i] == job.Status.ArrayJobId {
-			return true
-		}
-		if other := m.State.Job(queue[i]); other != nil && other.Status.State == records.JobPending {
-			for _, d := range other.Spec.Dependencies {
-				add(d.JobId)
+	add := func(dependencies []*apiv1.Dependency) {
+		for _, d := range dependencies {
+			if id := d.JobId; id != 0 && !seen[id] && len(queue) < maxCycle {
+				seen[id] = true
+				queue = append(queue, id)
 			}
 		}
 	}
-	return false
+	add(all)
+	for i := 0; i < len(queue); i++ {
+		if other := m.State.Job(queue[i]); other != nil && other.Status.State == records.JobPending {
+			add(other.Spec.Dependencies)
+		}
+	}
+	return seen
 }
 
 // needsSuccess reports whether a condition must not be taken as fulfilled when the other job's outcome is unknown.

@@ -12,13 +12,13 @@ import (
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
-// handOver keeps for jobs that wait for a whole array what one element of it published: the element may be gone when the last one has ended.
-func (m *Manager) handOver(producer *apiv1.Job, ids []uint32) {
-	for _, id := range ids {
-		if job := m.State.Job(id); job != nil && job.Status.State == records.JobPending && outputs.IsProducerFor(producer, job) {
-			m.ChangeJob(job, func(s *apiv1.JobStatus) { outputs.GiveInputs(m.Tx, s, []*apiv1.Job{producer}) })
-		}
+// findProducers is outputs.FindProducers, which reads all records of an array with outputs that a condition names as a whole.
+func (m *Manager) findProducers(job *apiv1.Job, c dependency.Condition) []*apiv1.Job {
+	isByElement := c.One || c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_CORRESPONDING && job.Status.ArrayJobId != 0
+	if use := m.State.ArrayUse(c.Job); !isByElement && use.Published > 0 {
+		m.Budget.Spend(int(use.Active + use.Ended))
 	}
+	return outputs.FindProducers(m.View(), job, c)
 }
 
 // handOverByElement gives a record of its own, and so its inputs, to each element whose corresponding element has outputs. Those may
@@ -33,7 +33,7 @@ func (m *Manager) handOverByElement(job *apiv1.Job, c dependency.Condition) *api
 	if result, _ := VerdictOn(m.View(), job, &c); result != fulfilled || state.Elements(job).Count() == 1 && !isArchived {
 		return job
 	}
-	producers := outputs.FindProducers(m.View(), job, dependency.Condition{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_OK, Job: c.Job})
+	producers := m.findProducers(job, dependency.Condition{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_OK, Job: c.Job})
 	if !outputs.AreWithinLimits(m.View(), producers) {
 		if isArchived { // The lookup has not brought all of them.
 			return m.ChangeJob(job, func(s *apiv1.JobStatus) { outputs.GiveInputs(m.Tx, s, producers) })

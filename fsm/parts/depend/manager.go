@@ -14,6 +14,10 @@ type Manager struct {
 
 	// moved has the jobs that the command has started, ended or renamed: others may wait for that.
 	moved []move
+	// requeued has the ended jobs that the command has requeued, and their arrays. It is only looked up.
+	requeued map[uint32]bool
+	// upstream has the jobs that the command's new dependencies lead to; nil until they are needed.
+	upstream map[uint32]bool
 }
 
 // Evaluations hears of each job that has started or ended. Package submit implements it.

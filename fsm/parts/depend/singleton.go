@@ -10,16 +10,11 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// IsSingleton reports whether a dependency is on the older jobs of the same name and user.
-func IsSingleton(d *apiv1.Dependency) bool {
-	return dependency.Of(d).Kind == apiv1.DependencyKind_DEPENDENCY_KIND_SINGLETON
-}
-
 // ReopenSingleton makes a pending singleton wait for its namesakes after it was renamed, requeued or made a singleton. The singleton
 // condition covers older jobs only, which at submission are all; younger jobs that have begun, or may, get an afterany each.
 func (m *Manager) ReopenSingleton(job *apiv1.Job) {
 	metOtherwise := job.Spec.AnyDependency && len(job.Spec.Dependencies) > 1
-	if !slices.ContainsFunc(job.Spec.Dependencies, IsSingleton) || metOtherwise || job.Status.State != records.JobPending {
+	if !slices.ContainsFunc(job.Spec.Dependencies, dependency.IsSingleton) || metOtherwise || job.Status.State != records.JobPending {
 		return
 	}
 	open, _ := OpenConditions(job)
@@ -32,10 +27,9 @@ func (m *Manager) ReopenSingleton(job *apiv1.Job) {
 	if m.State.Predecessor(job) != nil {
 		add(dependency.Condition{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_SINGLETON})
 	}
-	for other := range m.State.Successors(job) {
-		mayStart := other.Status.Dependency == "" && slices.ContainsFunc(other.Spec.Dependencies, IsSingleton)
-		if other.Status.State == records.JobPending && !mayStart {
-			continue
+	for other := range m.State.SuccessorsUnderWay(job) {
+		if len(open) >= admission.MaxDependencies {
+			break
 		}
 		after := dependency.Condition{Kind: apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_ANY, Job: state.Array(other)}
 		// Never the whole array: its other elements may be waiting for this job.
@@ -44,6 +38,7 @@ func (m *Manager) ReopenSingleton(job *apiv1.Job) {
 		}
 		add(after)
 	}
+	m.Budget.Spend(len(open))
 	if len(open) == before {
 		return
 	}

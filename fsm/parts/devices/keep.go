@@ -100,10 +100,21 @@ func (m *Manager) QueueKeptCheck(n *apiv1.Node, epoch uint32) {
 
 // ReleaseUnusableKept gives back what is kept on nodes that a command made useless for that: lost, drained, or with a failed device.
 func (m *Manager) ReleaseUnusableKept() {
-	for _, number := range m.keptToCheck {
-		n := m.State.Node(number)
-		for _, owner := range n.Owners {
-			m.DropKept(m.State.Attempt(state.UnpackAttempt(owner)), func(l *apiv1.Leftover) bool { return l.Node == number && !IsKeptUsable(n, l) })
+	together := 1
+	if m.State.Level() >= level.BoundedEntries { // Each change of an attempt copies its list of kept nodes.
+		together = max(len(m.keptToCheck), 1)
+	}
+	for numbers := range slices.Chunk(m.keptToCheck, together) {
+		var owners []uint64
+		for _, number := range numbers {
+			owners = append(owners, m.State.Node(number).Owners...)
+		}
+		slices.Sort(owners)
+		isChecked := records.SetOf(numbers)
+		for _, owner := range slices.Compact(owners) {
+			m.DropKept(m.State.Attempt(state.UnpackAttempt(owner)), func(l *apiv1.Leftover) bool {
+				return isChecked[l.Node] && !IsKeptUsable(m.State.Node(l.Node), l)
+			})
 		}
 	}
 	m.keptToCheck = m.keptToCheck[:0]

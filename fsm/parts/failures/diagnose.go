@@ -194,7 +194,7 @@ func (m *Manager) DiagnoseIfDue(a *apiv1.Attempt, enforcesDeadlines bool) {
 }
 
 func (m *Manager) awaitsEvidence(a *apiv1.Attempt) bool {
-	return slices.ContainsFunc(a.Unaccounted, func(node uint32) bool { return isUnheard(m.View(), a, node) && !diagnosis.IsLost(m.State.Node(node)) })
+	return m.awaited.Any(a.Unaccounted, func(node uint32) bool { return isUnheard(m.View(), a, node) && !diagnosis.IsLost(m.State.Node(node)) })
 }
 
 // isUnheard reports whether a node that has not confirmed its cleanup has a part in the diagnosis, and is not known to have failed.

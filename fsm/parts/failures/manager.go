@@ -21,4 +21,6 @@ type Manager struct {
 	dueForReview []uint64
 	// endedGroups has the steps of replica groups that it has ended.
 	endedGroups []*apiv1.Step
+	// awaited finds a node whose evidence is still to come.
+	awaited store.NodeSearch
 }

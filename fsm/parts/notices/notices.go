@@ -68,7 +68,7 @@ func (m *Manager) WithdrawOnNode(n *apiv1.Node) {
 	m.LiftStopDeadline(n)
 	for _, a := range m.LiveAttemptsOn(n.Number) {
 		drained := func(other uint32) bool { return other != n.Number && m.State.Node(other).Drain }
-		if records.NoticeOf(a).GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_DRAIN && !slices.ContainsFunc(records.NodesOf(a.Placement), drained) {
+		if records.NoticeOf(a).GetCause() == apiv1.NoticeCause_NOTICE_CAUSE_DRAIN && !m.drained.AnyOf(a.Placement, drained) {
 			m.Withdraw(a)
 		}
 		if a = m.State.Attempt(a.JobId, a.Number); len(a.Membership.GetDrains()) > 0 {

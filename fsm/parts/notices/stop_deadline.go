@@ -126,13 +126,27 @@ func (m *Manager) changeStopDeadlines(nodes []*apiv1.Node, change StopChange) {
 	}
 }
 
-func (m *Manager) followStopDeadlines(a *apiv1.Attempt, change StopChange) {
-	if notice := change.NoticeAfter(m.View(), a, m.Now()); notice != records.NoticeOf(a) {
+// followNotice gives an attempt the notice that a change of deadlines leaves it.
+func (m *Manager) followNotice(a *apiv1.Attempt, change StopChange) {
+	own := records.NoticeOf(a)
+	keepsNotice := func(number uint32) bool {
+		_, isChanged := change[number]
+		deadline := m.State.Node(number).GetStopDeadline()
+		return !isChanged && deadline != nil && records.Nanos(deadline.Time) <= records.NoticeEndNs(own) && !leavesAlone(a, number)
+	}
+	if own == nil || m.due.AnyOf(a.Placement, keepsNotice) { // NoticeAfter would read all nodes to say the same.
+		return
+	}
+	if notice := change.NoticeAfter(m.View(), a, m.Now()); notice != own {
 		m.Withdraw(a)
 		if notice != nil {
 			m.Give(m.State.Attempt(a.JobId, a.Number), notice)
 		}
 	}
+}
+
+func (m *Manager) followStopDeadlines(a *apiv1.Attempt, change StopChange) {
+	m.followNotice(a, change)
 	if len(a.Membership.GetDrains()) == 0 {
 		return
 	}

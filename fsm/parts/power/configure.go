@@ -196,6 +196,7 @@ func (m *Manager) StorePoolNodes(c *apiv1.Configuration, nodes []*apiv1.Node) {
 			m.State.TakeNodeNumber()
 		}
 		m.PutNode(n)
+		m.State.Touch(n.Number)
 		m.Devices.QueueKeptCheck(n, n.Epoch) // A drained node cannot stay kept for a restart.
 		m.noteDueForRelease(n)
 	}

@@ -13,6 +13,7 @@ type Store struct {
 	// Reservations has only caches, which are no part of the state.
 	Reservations reservations.Table
 	Observers    Observers
+	Budget       Budget
 }
 
 // Observers hear of each change at once. They only queue work, and change no record.

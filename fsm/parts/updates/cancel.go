@@ -38,7 +38,7 @@ func (m *Manager) CancelJobs(c *logv1.CancelJobs) *logv1.Result {
 			all[i] = depend.Target{Id: id, Records: []uint32{id}}
 		}
 	}
-	changed, more := m.Depend.ChangeEach(all, func(job *apiv1.Job) *apiv1.ErrorDetail {
+	return m.Depend.ChangeEach(all, refusals, func(job *apiv1.Job) *apiv1.ErrorDetail {
 		switch {
 		case state.Ended(job.Status.State):
 			return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has ended already", job.Id)
@@ -48,7 +48,6 @@ func (m *Manager) CancelJobs(c *logv1.CancelJobs) *logv1.Result {
 			return m.cancel(c, job)
 		}
 	})
-	return &logv1.Result{JobIds: changed, Refusals: append(refusals, more...)}
 }
 
 func (m *Manager) cancel(c *logv1.CancelJobs, job *apiv1.Job) *apiv1.ErrorDetail {

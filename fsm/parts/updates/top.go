@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/parts/depend"
+	"github.com/muster-hpc/muster/fsm/parts/store"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/indexes"
@@ -111,7 +112,9 @@ func (m *Manager) putFirst(r *apiv1.UpdateJobRequest) *logv1.Result {
 			m.Depend.OnPart(job, some, put)
 		}
 	}
-	m.order(first, chosen)
+	if isDone := m.order(first, chosen); !isDone {
+		return &logv1.Result{Remainder: &logv1.Remainder{JobIds: r.JobIds, Elements: r.Elements, Bookmark: &logv1.Bookmark{}}}
+	}
 	return result
 }
 
@@ -121,7 +124,8 @@ func sameQueue(a, b *apiv1.Job) bool {
 }
 
 // order gives jobs that are to be first, and those that were before them, priorities by which they come in that order.
-func (m *Manager) order(first []*apiv1.Job, chosen map[uint32]bool) {
+// A command with a bookmark may lower only the last jobs that are passed. That keeps their order, and the next command finds the rest.
+func (m *Manager) order(first []*apiv1.Job, chosen map[uint32]bool) (isDone bool) {
 	var passed []*apiv1.Job
 	left, lowest := len(first), ^uint32(0)
 	for job := range m.State.ScanPendingJobs() {
@@ -144,21 +148,35 @@ func (m *Manager) order(first []*apiv1.Job, chosen map[uint32]bool) {
 	}
 	// Of equal priorities the lower id comes first.
 	after := uint32(0)
+	type change struct {
+		job      *apiv1.Job
+		priority uint32
+	}
+	var changes []change
 	put := func(job *apiv1.Job, most uint32) {
 		if job.Id < after && most == priority {
 			most--
 		}
 		priority, after = max(1, most), job.Id
 		if job.Status.Priority != priority {
-			m.prioritise(job, priority)
+			changes = append(changes, change{job, priority})
 		}
 	}
 	for _, job := range first {
 		put(job, priority)
 	}
+	raised := len(changes)
 	for _, job := range passed {
 		put(job, min(job.Status.Priority, priority))
 	}
+	if isDone = m.Depend.Bookmark() == nil || len(changes)-raised <= store.RecordsPerEntry; !isDone {
+		changes = changes[len(changes)-store.RecordsPerEntry:]
+	}
+	for _, c := range changes {
+		m.Budget.Spend(store.RecordCost)
+		m.prioritise(c.job, c.priority)
+	}
+	return isDone
 }
 
 // prioritise gives a job a priority in the way in which it has one: by its nice value, or fixed by an operator.

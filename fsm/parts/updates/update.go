@@ -52,8 +52,7 @@ func (m *Manager) UpdateJobs(op *logv1.UpdateJobs) *logv1.Result {
 			all = append(all, depend.Target{Id: id, Records: []uint32{id}})
 		}
 	}
-	changed, more := m.Depend.ChangeEach(all, func(job *apiv1.Job) *apiv1.ErrorDetail { return m.guardedUpdate(r, job) })
-	return &logv1.Result{JobIds: changed, Refusals: append(refusals, more...)}
+	return m.Depend.ChangeEach(all, refusals, func(job *apiv1.Job) *apiv1.ErrorDetail { return m.guardedUpdate(r, job) })
 }
 
 func (m *Manager) update(r *apiv1.UpdateJobRequest, job *apiv1.Job) *apiv1.ErrorDetail {

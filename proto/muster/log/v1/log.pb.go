@@ -150,6 +150,7 @@ type Command struct {
 	//	*Command_ReviewAttempt
 	//	*Command_ReviewRepair
 	//	*Command_ReviewRun
+	//	*Command_ResolveDependencies
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -752,6 +753,15 @@ func (x *Command) GetReviewRun() *ReviewRun {
 	return nil
 }
 
+func (x *Command) GetResolveDependencies() *ResolveDependencies {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ResolveDependencies); ok {
+			return x.ResolveDependencies
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1036,6 +1046,11 @@ type Command_ReviewRun struct {
 	ReviewRun *ReviewRun `protobuf:"bytes,500,opt,name=review_run,json=reviewRun,proto3,oneof"`
 }
 
+type Command_ResolveDependencies struct {
+	// Go on with the dependencies that earlier entries have left (feature level 13).
+	ResolveDependencies *ResolveDependencies `protobuf:"bytes,910,opt,name=resolve_dependencies,json=resolveDependencies,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -1147,6 +1162,8 @@ func (*Command_ReviewAttempt) isCommand_Op() {}
 func (*Command_ReviewRepair) isCommand_Op() {}
 
 func (*Command_ReviewRun) isCommand_Op() {}
+
+func (*Command_ResolveDependencies) isCommand_Op() {}
 
 // ObserveAttempt replaces the observations of a running attempt.
 type ObserveAttempt struct {
@@ -1409,7 +1426,9 @@ type Result struct {
 	// For put_blob: bytes stored so far.
 	Stored uint64 `protobuf:"varint,10,opt,name=stored,proto3" json:"stored,omitempty"`
 	// For start_attempt and create_step: attempt or step as stored.
-	Attempt       uint32 `protobuf:"varint,11,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Attempt uint32 `protobuf:"varint,11,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// For cancel_jobs and update_jobs with a bookmark: what is left for another command; unset if nothing is.
+	Remainder     *Remainder `protobuf:"bytes,12,opt,name=remainder,proto3" json:"remainder,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1521,6 +1540,287 @@ func (x *Result) GetAttempt() uint32 {
 	return 0
 }
 
+func (x *Result) GetRemainder() *Remainder {
+	if x != nil {
+		return x.Remainder
+	}
+	return nil
+}
+
+// Remainder is what a command names and has not reached within its entry's budget of work.
+type Remainder struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For the next command's job_ids.
+	JobIds []uint32 `protobuf:"varint,1,rep,packed,name=job_ids,json=jobIds,proto3" json:"job_ids,omitempty"`
+	// For its elements.
+	Elements []*v1.ArrayElements `protobuf:"bytes,2,rep,name=elements,proto3" json:"elements,omitempty"`
+	// For its bookmark.
+	Bookmark      *Bookmark `protobuf:"bytes,3,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Remainder) Reset() {
+	*x = Remainder{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Remainder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Remainder) ProtoMessage() {}
+
+func (x *Remainder) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Remainder.ProtoReflect.Descriptor instead.
+func (*Remainder) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Remainder) GetJobIds() []uint32 {
+	if x != nil {
+		return x.JobIds
+	}
+	return nil
+}
+
+func (x *Remainder) GetElements() []*v1.ArrayElements {
+	if x != nil {
+		return x.Elements
+	}
+	return nil
+}
+
+func (x *Remainder) GetBookmark() *Bookmark {
+	if x != nil {
+		return x.Bookmark
+	}
+	return nil
+}
+
+// Bookmark says where in the first array that it names a command goes on. An empty one is the beginning.
+type Bookmark struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The array.
+	JobId uint32 `protobuf:"varint,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Its named elements, as in the command; empty if it is named as a whole.
+	Indexes string `protobuf:"bytes,2,opt,name=indexes,proto3" json:"indexes,omitempty"`
+	// Records with lower ids are done.
+	FromRecord uint32 `protobuf:"varint,3,opt,name=from_record,json=fromRecord,proto3" json:"from_record,omitempty"`
+	// One of them was changed.
+	HasChanged    bool `protobuf:"varint,4,opt,name=has_changed,json=hasChanged,proto3" json:"has_changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bookmark) Reset() {
+	*x = Bookmark{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bookmark) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bookmark) ProtoMessage() {}
+
+func (x *Bookmark) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bookmark.ProtoReflect.Descriptor instead.
+func (*Bookmark) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Bookmark) GetJobId() uint32 {
+	if x != nil {
+		return x.JobId
+	}
+	return 0
+}
+
+func (x *Bookmark) GetIndexes() string {
+	if x != nil {
+		return x.Indexes
+	}
+	return ""
+}
+
+func (x *Bookmark) GetFromRecord() uint32 {
+	if x != nil {
+		return x.FromRecord
+	}
+	return 0
+}
+
+func (x *Bookmark) GetHasChanged() bool {
+	if x != nil {
+		return x.HasChanged
+	}
+	return false
+}
+
+// ResolveDependencies works on the stored DependencyReviews, as far as its entry's budget of work allows.
+type ResolveDependencies struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResolveDependencies) Reset() {
+	*x = ResolveDependencies{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResolveDependencies) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResolveDependencies) ProtoMessage() {}
+
+func (x *ResolveDependencies) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResolveDependencies.ProtoReflect.Descriptor instead.
+func (*ResolveDependencies) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{8}
+}
+
+// DependencyReview says that a job or array has changed, and which of the jobs that wait for it have yet to be looked at.
+type DependencyReview struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The job or array, as conditions name it.
+	JobId uint32 `protobuf:"varint,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// The elements that have changed, or more; empty if conditions on single elements are not meant.
+	Indexes string `protobuf:"bytes,2,opt,name=indexes,proto3" json:"indexes,omitempty"`
+	// The change may decide conditions on the job or array as a whole.
+	DecidesWhole bool `protobuf:"varint,3,opt,name=decides_whole,json=decidesWhole,proto3" json:"decides_whole,omitempty"`
+	// The classes of conditions that are left, as a mask of fsm/state.ConditionClass. The lowest is under way.
+	Classes uint32 `protobuf:"varint,4,opt,name=classes,proto3" json:"classes,omitempty"`
+	// With from_array and from_job_id: the position in the index of waiting jobs at which the lowest class goes on.
+	FromPart uint32 `protobuf:"varint,5,opt,name=from_part,json=fromPart,proto3" json:"from_part,omitempty"`
+	// See from_part.
+	FromArray uint32 `protobuf:"varint,6,opt,name=from_array,json=fromArray,proto3" json:"from_array,omitempty"`
+	// See from_part.
+	FromJobId     uint32 `protobuf:"varint,7,opt,name=from_job_id,json=fromJobId,proto3" json:"from_job_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DependencyReview) Reset() {
+	*x = DependencyReview{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DependencyReview) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DependencyReview) ProtoMessage() {}
+
+func (x *DependencyReview) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DependencyReview.ProtoReflect.Descriptor instead.
+func (*DependencyReview) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *DependencyReview) GetJobId() uint32 {
+	if x != nil {
+		return x.JobId
+	}
+	return 0
+}
+
+func (x *DependencyReview) GetIndexes() string {
+	if x != nil {
+		return x.Indexes
+	}
+	return ""
+}
+
+func (x *DependencyReview) GetDecidesWhole() bool {
+	if x != nil {
+		return x.DecidesWhole
+	}
+	return false
+}
+
+func (x *DependencyReview) GetClasses() uint32 {
+	if x != nil {
+		return x.Classes
+	}
+	return 0
+}
+
+func (x *DependencyReview) GetFromPart() uint32 {
+	if x != nil {
+		return x.FromPart
+	}
+	return 0
+}
+
+func (x *DependencyReview) GetFromArray() uint32 {
+	if x != nil {
+		return x.FromArray
+	}
+	return 0
+}
+
+func (x *DependencyReview) GetFromJobId() uint32 {
+	if x != nil {
+		return x.FromJobId
+	}
+	return 0
+}
+
 // Bootstrap is the first command of an incarnation.
 type Bootstrap struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1542,7 +1842,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[6]
+	mi := &file_muster_log_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1854,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[6]
+	mi := &file_muster_log_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1867,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Bootstrap) GetConfiguration() *v1.Configuration {
@@ -1628,7 +1928,7 @@ type TermStart struct {
 
 func (x *TermStart) Reset() {
 	*x = TermStart{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[7]
+	mi := &file_muster_log_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1940,7 @@ func (x *TermStart) String() string {
 func (*TermStart) ProtoMessage() {}
 
 func (x *TermStart) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[7]
+	mi := &file_muster_log_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1953,7 @@ func (x *TermStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TermStart.ProtoReflect.Descriptor instead.
 func (*TermStart) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TermStart) GetTerm() uint64 {
@@ -1698,7 +1998,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[8]
+	mi := &file_muster_log_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1710,7 +2010,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[8]
+	mi := &file_muster_log_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1723,7 +2023,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Position) GetClusterId() string {
@@ -1789,7 +2089,7 @@ type Rollback struct {
 
 func (x *Rollback) Reset() {
 	*x = Rollback{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[9]
+	mi := &file_muster_log_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1801,7 +2101,7 @@ func (x *Rollback) String() string {
 func (*Rollback) ProtoMessage() {}
 
 func (x *Rollback) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[9]
+	mi := &file_muster_log_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1814,7 +2114,7 @@ func (x *Rollback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rollback.ProtoReflect.Descriptor instead.
 func (*Rollback) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Rollback) GetTime() *timestamppb.Timestamp {
@@ -1876,7 +2176,7 @@ type SubmitJobs struct {
 
 func (x *SubmitJobs) Reset() {
 	*x = SubmitJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[10]
+	mi := &file_muster_log_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1888,7 +2188,7 @@ func (x *SubmitJobs) String() string {
 func (*SubmitJobs) ProtoMessage() {}
 
 func (x *SubmitJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[10]
+	mi := &file_muster_log_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1901,7 +2201,7 @@ func (x *SubmitJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobs.ProtoReflect.Descriptor instead.
 func (*SubmitJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SubmitJobs) GetSpecs() []*v1.JobSpec {
@@ -1945,7 +2245,7 @@ type BlobContent struct {
 
 func (x *BlobContent) Reset() {
 	*x = BlobContent{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[11]
+	mi := &file_muster_log_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1957,7 +2257,7 @@ func (x *BlobContent) String() string {
 func (*BlobContent) ProtoMessage() {}
 
 func (x *BlobContent) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[11]
+	mi := &file_muster_log_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1970,7 +2270,7 @@ func (x *BlobContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobContent.ProtoReflect.Descriptor instead.
 func (*BlobContent) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BlobContent) GetSha256() string {
@@ -2011,14 +2311,16 @@ type CancelJobs struct {
 	// Only jobs that can't end before their deadline any more: they end as DEADLINE. For controllers.
 	MissedDeadline bool `protobuf:"varint,10,opt,name=missed_deadline,json=missedDeadline,proto3" json:"missed_deadline,omitempty"`
 	// As in CancelJobsRequest (feature level 9).
-	Notification  string `protobuf:"bytes,20,opt,name=notification,proto3" json:"notification,omitempty"`
+	Notification string `protobuf:"bytes,20,opt,name=notification,proto3" json:"notification,omitempty"`
+	// If set, the command may stop early and return Result.remainder (feature level 13).
+	Bookmark      *Bookmark `protobuf:"bytes,21,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CancelJobs) Reset() {
 	*x = CancelJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[12]
+	mi := &file_muster_log_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2332,7 @@ func (x *CancelJobs) String() string {
 func (*CancelJobs) ProtoMessage() {}
 
 func (x *CancelJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[12]
+	mi := &file_muster_log_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2345,7 @@ func (x *CancelJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobs.ProtoReflect.Descriptor instead.
 func (*CancelJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CancelJobs) GetJobIds() []uint32 {
@@ -2123,20 +2425,29 @@ func (x *CancelJobs) GetNotification() string {
 	return ""
 }
 
+func (x *CancelJobs) GetBookmark() *Bookmark {
+	if x != nil {
+		return x.Bookmark
+	}
+	return nil
+}
+
 // UpdateJobs changes jobs.
 type UpdateJobs struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The request; its request_id is empty here.
 	Request *v1.UpdateJobRequest `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
 	// Revision at which the submit hook saw the jobs; unset without a hook. A job with a later approved update is refused.
-	HookSaw       *v1.Revision `protobuf:"bytes,2,opt,name=hook_saw,json=hookSaw,proto3" json:"hook_saw,omitempty"`
+	HookSaw *v1.Revision `protobuf:"bytes,2,opt,name=hook_saw,json=hookSaw,proto3" json:"hook_saw,omitempty"`
+	// If set, the command may stop early and return Result.remainder (feature level 13).
+	Bookmark      *Bookmark `protobuf:"bytes,3,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UpdateJobs) Reset() {
 	*x = UpdateJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[13]
+	mi := &file_muster_log_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2148,7 +2459,7 @@ func (x *UpdateJobs) String() string {
 func (*UpdateJobs) ProtoMessage() {}
 
 func (x *UpdateJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[13]
+	mi := &file_muster_log_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2161,7 +2472,7 @@ func (x *UpdateJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobs.ProtoReflect.Descriptor instead.
 func (*UpdateJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UpdateJobs) GetRequest() *v1.UpdateJobRequest {
@@ -2174,6 +2485,13 @@ func (x *UpdateJobs) GetRequest() *v1.UpdateJobRequest {
 func (x *UpdateJobs) GetHookSaw() *v1.Revision {
 	if x != nil {
 		return x.HookSaw
+	}
+	return nil
+}
+
+func (x *UpdateJobs) GetBookmark() *Bookmark {
+	if x != nil {
+		return x.Bookmark
 	}
 	return nil
 }
@@ -2212,7 +2530,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[14]
+	mi := &file_muster_log_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2224,7 +2542,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[14]
+	mi := &file_muster_log_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2237,7 +2555,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Place) GetJobId() uint32 {
@@ -2345,7 +2663,7 @@ type StartAttempt struct {
 
 func (x *StartAttempt) Reset() {
 	*x = StartAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	mi := &file_muster_log_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2357,7 +2675,7 @@ func (x *StartAttempt) String() string {
 func (*StartAttempt) ProtoMessage() {}
 
 func (x *StartAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	mi := &file_muster_log_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2370,7 +2688,7 @@ func (x *StartAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAttempt.ProtoReflect.Descriptor instead.
 func (*StartAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StartAttempt) GetJobId() uint32 {
@@ -2432,7 +2750,7 @@ type ResumeCheck struct {
 
 func (x *ResumeCheck) Reset() {
 	*x = ResumeCheck{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[16]
+	mi := &file_muster_log_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2762,7 @@ func (x *ResumeCheck) String() string {
 func (*ResumeCheck) ProtoMessage() {}
 
 func (x *ResumeCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[16]
+	mi := &file_muster_log_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2775,7 @@ func (x *ResumeCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeCheck.ProtoReflect.Descriptor instead.
 func (*ResumeCheck) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ResumeCheck) GetPath() string {
@@ -2513,7 +2831,7 @@ type EndAttempt struct {
 
 func (x *EndAttempt) Reset() {
 	*x = EndAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[17]
+	mi := &file_muster_log_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2525,7 +2843,7 @@ func (x *EndAttempt) String() string {
 func (*EndAttempt) ProtoMessage() {}
 
 func (x *EndAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[17]
+	mi := &file_muster_log_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2538,7 +2856,7 @@ func (x *EndAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndAttempt.ProtoReflect.Descriptor instead.
 func (*EndAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EndAttempt) GetJobId() uint32 {
@@ -2616,7 +2934,7 @@ type CreateStep struct {
 
 func (x *CreateStep) Reset() {
 	*x = CreateStep{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[18]
+	mi := &file_muster_log_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2628,7 +2946,7 @@ func (x *CreateStep) String() string {
 func (*CreateStep) ProtoMessage() {}
 
 func (x *CreateStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[18]
+	mi := &file_muster_log_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2641,7 +2959,7 @@ func (x *CreateStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStep.ProtoReflect.Descriptor instead.
 func (*CreateStep) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CreateStep) GetJobId() uint32 {
@@ -2696,7 +3014,7 @@ type StartStep struct {
 
 func (x *StartStep) Reset() {
 	*x = StartStep{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[19]
+	mi := &file_muster_log_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2708,7 +3026,7 @@ func (x *StartStep) String() string {
 func (*StartStep) ProtoMessage() {}
 
 func (x *StartStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[19]
+	mi := &file_muster_log_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2721,7 +3039,7 @@ func (x *StartStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartStep.ProtoReflect.Descriptor instead.
 func (*StartStep) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StartStep) GetJobId() uint32 {
@@ -2773,7 +3091,7 @@ type EndStep struct {
 
 func (x *EndStep) Reset() {
 	*x = EndStep{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[20]
+	mi := &file_muster_log_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2785,7 +3103,7 @@ func (x *EndStep) String() string {
 func (*EndStep) ProtoMessage() {}
 
 func (x *EndStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[20]
+	mi := &file_muster_log_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2798,7 +3116,7 @@ func (x *EndStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndStep.ProtoReflect.Descriptor instead.
 func (*EndStep) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EndStep) GetJobId() uint32 {
@@ -2881,7 +3199,7 @@ type TaskReport struct {
 
 func (x *TaskReport) Reset() {
 	*x = TaskReport{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[21]
+	mi := &file_muster_log_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2893,7 +3211,7 @@ func (x *TaskReport) String() string {
 func (*TaskReport) ProtoMessage() {}
 
 func (x *TaskReport) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[21]
+	mi := &file_muster_log_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2906,7 +3224,7 @@ func (x *TaskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskReport.ProtoReflect.Descriptor instead.
 func (*TaskReport) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TaskReport) GetJournalId() uint64 {
@@ -3245,7 +3563,7 @@ type CheckpointSeen struct {
 
 func (x *CheckpointSeen) Reset() {
 	*x = CheckpointSeen{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[22]
+	mi := &file_muster_log_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3257,7 +3575,7 @@ func (x *CheckpointSeen) String() string {
 func (*CheckpointSeen) ProtoMessage() {}
 
 func (x *CheckpointSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[22]
+	mi := &file_muster_log_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3270,7 +3588,7 @@ func (x *CheckpointSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointSeen.ProtoReflect.Descriptor instead.
 func (*CheckpointSeen) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CheckpointSeen) GetCheckpoint() *v1.Checkpoint {
@@ -3312,7 +3630,7 @@ type Hung struct {
 
 func (x *Hung) Reset() {
 	*x = Hung{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[23]
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3324,7 +3642,7 @@ func (x *Hung) String() string {
 func (*Hung) ProtoMessage() {}
 
 func (x *Hung) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[23]
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3337,7 +3655,7 @@ func (x *Hung) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hung.ProtoReflect.Descriptor instead.
 func (*Hung) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Hung) GetSilentS() uint32 {
@@ -3398,7 +3716,7 @@ type Progressed struct {
 
 func (x *Progressed) Reset() {
 	*x = Progressed{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[24]
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3410,7 +3728,7 @@ func (x *Progressed) String() string {
 func (*Progressed) ProtoMessage() {}
 
 func (x *Progressed) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[24]
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3423,7 +3741,7 @@ func (x *Progressed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progressed.ProtoReflect.Descriptor instead.
 func (*Progressed) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Progressed) GetStep() uint64 {
@@ -3535,7 +3853,7 @@ type StepEnded struct {
 
 func (x *StepEnded) Reset() {
 	*x = StepEnded{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[25]
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3547,7 +3865,7 @@ func (x *StepEnded) String() string {
 func (*StepEnded) ProtoMessage() {}
 
 func (x *StepEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[25]
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +3878,7 @@ func (x *StepEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepEnded.ProtoReflect.Descriptor instead.
 func (*StepEnded) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StepEnded) GetStepId() uint32 {
@@ -3679,7 +3997,7 @@ type AttemptReaped struct {
 
 func (x *AttemptReaped) Reset() {
 	*x = AttemptReaped{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[26]
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3691,7 +4009,7 @@ func (x *AttemptReaped) String() string {
 func (*AttemptReaped) ProtoMessage() {}
 
 func (x *AttemptReaped) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[26]
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3704,7 +4022,7 @@ func (x *AttemptReaped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptReaped.ProtoReflect.Descriptor instead.
 func (*AttemptReaped) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AttemptReaped) GetGpuUsage() *v1.GpuUsage {
@@ -3739,7 +4057,7 @@ type HangInspected struct {
 
 func (x *HangInspected) Reset() {
 	*x = HangInspected{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3751,7 +4069,7 @@ func (x *HangInspected) String() string {
 func (*HangInspected) ProtoMessage() {}
 
 func (x *HangInspected) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3764,7 +4082,7 @@ func (x *HangInspected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangInspected.ProtoReflect.Descriptor instead.
 func (*HangInspected) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HangInspected) GetNumber() uint32 {
@@ -3836,7 +4154,7 @@ type ReviewRepair struct {
 
 func (x *ReviewRepair) Reset() {
 	*x = ReviewRepair{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3848,7 +4166,7 @@ func (x *ReviewRepair) String() string {
 func (*ReviewRepair) ProtoMessage() {}
 
 func (x *ReviewRepair) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3861,7 +4179,7 @@ func (x *ReviewRepair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRepair.ProtoReflect.Descriptor instead.
 func (*ReviewRepair) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReviewRepair) GetNode() uint32 {
@@ -3895,7 +4213,7 @@ type PrepareFailed struct {
 
 func (x *PrepareFailed) Reset() {
 	*x = PrepareFailed{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3907,7 +4225,7 @@ func (x *PrepareFailed) String() string {
 func (*PrepareFailed) ProtoMessage() {}
 
 func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3920,7 +4238,7 @@ func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFailed.ProtoReflect.Descriptor instead.
 func (*PrepareFailed) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PrepareFailed) GetStepId() uint32 {
@@ -3968,7 +4286,7 @@ type ReportTasks struct {
 
 func (x *ReportTasks) Reset() {
 	*x = ReportTasks{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3980,7 +4298,7 @@ func (x *ReportTasks) String() string {
 func (*ReportTasks) ProtoMessage() {}
 
 func (x *ReportTasks) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3993,7 +4311,7 @@ func (x *ReportTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasks.ProtoReflect.Descriptor instead.
 func (*ReportTasks) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReportTasks) GetNode() uint32 {
@@ -4045,7 +4363,7 @@ type ReportHealth struct {
 
 func (x *ReportHealth) Reset() {
 	*x = ReportHealth{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4057,7 +4375,7 @@ func (x *ReportHealth) String() string {
 func (*ReportHealth) ProtoMessage() {}
 
 func (x *ReportHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4070,7 +4388,7 @@ func (x *ReportHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHealth.ProtoReflect.Descriptor instead.
 func (*ReportHealth) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReportHealth) GetNode() uint32 {
@@ -4138,7 +4456,7 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4150,7 +4468,7 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4163,7 +4481,7 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *JoinNode) GetSpec() *v1.NodeSpec {
@@ -4232,7 +4550,7 @@ type LoseNode struct {
 
 func (x *LoseNode) Reset() {
 	*x = LoseNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4244,7 +4562,7 @@ func (x *LoseNode) String() string {
 func (*LoseNode) ProtoMessage() {}
 
 func (x *LoseNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4257,7 +4575,7 @@ func (x *LoseNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseNode.ProtoReflect.Descriptor instead.
 func (*LoseNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LoseNode) GetNode() uint32 {
@@ -4308,7 +4626,7 @@ type FenceNode struct {
 
 func (x *FenceNode) Reset() {
 	*x = FenceNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4320,7 +4638,7 @@ func (x *FenceNode) String() string {
 func (*FenceNode) ProtoMessage() {}
 
 func (x *FenceNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4333,7 +4651,7 @@ func (x *FenceNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceNode.ProtoReflect.Descriptor instead.
 func (*FenceNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FenceNode) GetNode() uint32 {
@@ -4386,7 +4704,7 @@ type SuspectNode struct {
 
 func (x *SuspectNode) Reset() {
 	*x = SuspectNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4398,7 +4716,7 @@ func (x *SuspectNode) String() string {
 func (*SuspectNode) ProtoMessage() {}
 
 func (x *SuspectNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4411,7 +4729,7 @@ func (x *SuspectNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SuspectNode.ProtoReflect.Descriptor instead.
 func (*SuspectNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SuspectNode) GetNode() uint32 {
@@ -4446,7 +4764,7 @@ type AssignWitnesses struct {
 
 func (x *AssignWitnesses) Reset() {
 	*x = AssignWitnesses{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4458,7 +4776,7 @@ func (x *AssignWitnesses) String() string {
 func (*AssignWitnesses) ProtoMessage() {}
 
 func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4471,7 +4789,7 @@ func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignWitnesses.ProtoReflect.Descriptor instead.
 func (*AssignWitnesses) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AssignWitnesses) GetChanges() []*WitnessChange {
@@ -4496,7 +4814,7 @@ type WitnessChange struct {
 
 func (x *WitnessChange) Reset() {
 	*x = WitnessChange{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4508,7 +4826,7 @@ func (x *WitnessChange) String() string {
 func (*WitnessChange) ProtoMessage() {}
 
 func (x *WitnessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4521,7 +4839,7 @@ func (x *WitnessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WitnessChange.ProtoReflect.Descriptor instead.
 func (*WitnessChange) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *WitnessChange) GetNode() uint32 {
@@ -4558,7 +4876,7 @@ type Outage struct {
 
 func (x *Outage) Reset() {
 	*x = Outage{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4570,7 +4888,7 @@ func (x *Outage) String() string {
 func (*Outage) ProtoMessage() {}
 
 func (x *Outage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4583,7 +4901,7 @@ func (x *Outage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outage.ProtoReflect.Descriptor instead.
 func (*Outage) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Outage) GetStartTime() *timestamppb.Timestamp {
@@ -4613,7 +4931,7 @@ type CommitCheckpoint struct {
 
 func (x *CommitCheckpoint) Reset() {
 	*x = CommitCheckpoint{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4625,7 +4943,7 @@ func (x *CommitCheckpoint) String() string {
 func (*CommitCheckpoint) ProtoMessage() {}
 
 func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4638,7 +4956,7 @@ func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpoint.ProtoReflect.Descriptor instead.
 func (*CommitCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CommitCheckpoint) GetCheckpoint() *v1.Checkpoint {
@@ -4666,7 +4984,7 @@ type UpdateCheckpoint struct {
 
 func (x *UpdateCheckpoint) Reset() {
 	*x = UpdateCheckpoint{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4678,7 +4996,7 @@ func (x *UpdateCheckpoint) String() string {
 func (*UpdateCheckpoint) ProtoMessage() {}
 
 func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4691,7 +5009,7 @@ func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpoint.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UpdateCheckpoint) GetRequest() *v1.UpdateCheckpointRequest {
@@ -4714,7 +5032,7 @@ type ReleaseNodes struct {
 
 func (x *ReleaseNodes) Reset() {
 	*x = ReleaseNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4726,7 +5044,7 @@ func (x *ReleaseNodes) String() string {
 func (*ReleaseNodes) ProtoMessage() {}
 
 func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4739,7 +5057,7 @@ func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseNodes.ProtoReflect.Descriptor instead.
 func (*ReleaseNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReleaseNodes) GetJobId() uint32 {
@@ -4781,7 +5099,7 @@ type NoticeAttempt struct {
 
 func (x *NoticeAttempt) Reset() {
 	*x = NoticeAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4793,7 +5111,7 @@ func (x *NoticeAttempt) String() string {
 func (*NoticeAttempt) ProtoMessage() {}
 
 func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4806,7 +5124,7 @@ func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeAttempt.ProtoReflect.Descriptor instead.
 func (*NoticeAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NoticeAttempt) GetJobId() uint32 {
@@ -4876,7 +5194,7 @@ type UpdateNodes struct {
 
 func (x *UpdateNodes) Reset() {
 	*x = UpdateNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4888,7 +5206,7 @@ func (x *UpdateNodes) String() string {
 func (*UpdateNodes) ProtoMessage() {}
 
 func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4901,7 +5219,7 @@ func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodes.ProtoReflect.Descriptor instead.
 func (*UpdateNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *UpdateNodes) GetRequest() *v1.UpdateNodesRequest {
@@ -4930,7 +5248,7 @@ type AdministerNodes struct {
 
 func (x *AdministerNodes) Reset() {
 	*x = AdministerNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4942,7 +5260,7 @@ func (x *AdministerNodes) String() string {
 func (*AdministerNodes) ProtoMessage() {}
 
 func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4955,7 +5273,7 @@ func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdministerNodes.ProtoReflect.Descriptor instead.
 func (*AdministerNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AdministerNodes) GetRequest() isAdministerNodes_Request {
@@ -5068,7 +5386,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5080,7 +5398,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5093,7 +5411,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Configure) GetConfiguration() *v1.Configuration {
@@ -5142,7 +5460,7 @@ type PutBlob struct {
 
 func (x *PutBlob) Reset() {
 	*x = PutBlob{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5154,7 +5472,7 @@ func (x *PutBlob) String() string {
 func (*PutBlob) ProtoMessage() {}
 
 func (x *PutBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5167,7 +5485,7 @@ func (x *PutBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlob.ProtoReflect.Descriptor instead.
 func (*PutBlob) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PutBlob) GetPiece() *v1.PutBlobRequest {
@@ -5190,7 +5508,7 @@ type AnnounceMember struct {
 
 func (x *AnnounceMember) Reset() {
 	*x = AnnounceMember{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5202,7 +5520,7 @@ func (x *AnnounceMember) String() string {
 func (*AnnounceMember) ProtoMessage() {}
 
 func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +5533,7 @@ func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceMember.ProtoReflect.Descriptor instead.
 func (*AnnounceMember) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AnnounceMember) GetMember() *v1.Member {
@@ -5243,7 +5561,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5255,7 +5573,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5268,7 +5586,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -5293,7 +5611,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5305,7 +5623,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5318,7 +5636,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Tick) GetMarkDigest() bool {
@@ -5355,7 +5673,7 @@ type ExplainJobs struct {
 
 func (x *ExplainJobs) Reset() {
 	*x = ExplainJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5367,7 +5685,7 @@ func (x *ExplainJobs) String() string {
 func (*ExplainJobs) ProtoMessage() {}
 
 func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5380,7 +5698,7 @@ func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainJobs.ProtoReflect.Descriptor instead.
 func (*ExplainJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ExplainJobs) GetReasons() []*JobReason {
@@ -5414,7 +5732,7 @@ type StepProgress struct {
 
 func (x *StepProgress) Reset() {
 	*x = StepProgress{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5426,7 +5744,7 @@ func (x *StepProgress) String() string {
 func (*StepProgress) ProtoMessage() {}
 
 func (x *StepProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5439,7 +5757,7 @@ func (x *StepProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepProgress.ProtoReflect.Descriptor instead.
 func (*StepProgress) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *StepProgress) GetJobId() uint32 {
@@ -5487,7 +5805,7 @@ type JobReason struct {
 
 func (x *JobReason) Reset() {
 	*x = JobReason{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +5817,7 @@ func (x *JobReason) String() string {
 func (*JobReason) ProtoMessage() {}
 
 func (x *JobReason) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +5830,7 @@ func (x *JobReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReason.ProtoReflect.Descriptor instead.
 func (*JobReason) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *JobReason) GetJobId() uint32 {
@@ -5558,7 +5876,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5570,7 +5888,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5583,7 +5901,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Prune) GetJobIds() []uint32 {
@@ -5618,7 +5936,7 @@ type ChangeAccounts struct {
 
 func (x *ChangeAccounts) Reset() {
 	*x = ChangeAccounts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5630,7 +5948,7 @@ func (x *ChangeAccounts) String() string {
 func (*ChangeAccounts) ProtoMessage() {}
 
 func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5643,7 +5961,7 @@ func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccounts.ProtoReflect.Descriptor instead.
 func (*ChangeAccounts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ChangeAccounts) GetRequest() *v1.ChangeAccountsRequest {
@@ -5668,7 +5986,7 @@ type ChangeReservation struct {
 
 func (x *ChangeReservation) Reset() {
 	*x = ChangeReservation{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5680,7 +5998,7 @@ func (x *ChangeReservation) String() string {
 func (*ChangeReservation) ProtoMessage() {}
 
 func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5693,7 +6011,7 @@ func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservation.ProtoReflect.Descriptor instead.
 func (*ChangeReservation) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ChangeReservation) GetRequest() *v1.ChangeReservationRequest {
@@ -5730,7 +6048,7 @@ type UserGroups struct {
 
 func (x *UserGroups) Reset() {
 	*x = UserGroups{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5742,7 +6060,7 @@ func (x *UserGroups) String() string {
 func (*UserGroups) ProtoMessage() {}
 
 func (x *UserGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5755,7 +6073,7 @@ func (x *UserGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserGroups.ProtoReflect.Descriptor instead.
 func (*UserGroups) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *UserGroups) GetUser() string {
@@ -5789,7 +6107,7 @@ type PublishOutputs struct {
 
 func (x *PublishOutputs) Reset() {
 	*x = PublishOutputs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5801,7 +6119,7 @@ func (x *PublishOutputs) String() string {
 func (*PublishOutputs) ProtoMessage() {}
 
 func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5814,7 +6132,7 @@ func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputs.ProtoReflect.Descriptor instead.
 func (*PublishOutputs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PublishOutputs) GetJobId() uint32 {
@@ -5861,7 +6179,7 @@ type ChangeJoinToken struct {
 
 func (x *ChangeJoinToken) Reset() {
 	*x = ChangeJoinToken{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5873,7 +6191,7 @@ func (x *ChangeJoinToken) String() string {
 func (*ChangeJoinToken) ProtoMessage() {}
 
 func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5886,7 +6204,7 @@ func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJoinToken.ProtoReflect.Descriptor instead.
 func (*ChangeJoinToken) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ChangeJoinToken) GetChange() isChangeJoinToken_Change {
@@ -5945,7 +6263,7 @@ type RegisterHost struct {
 
 func (x *RegisterHost) Reset() {
 	*x = RegisterHost{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5957,7 +6275,7 @@ func (x *RegisterHost) String() string {
 func (*RegisterHost) ProtoMessage() {}
 
 func (x *RegisterHost) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5970,7 +6288,7 @@ func (x *RegisterHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterHost.ProtoReflect.Descriptor instead.
 func (*RegisterHost) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RegisterHost) GetHost() *v1.Host {
@@ -5998,7 +6316,7 @@ type ChangeHosts struct {
 
 func (x *ChangeHosts) Reset() {
 	*x = ChangeHosts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6010,7 +6328,7 @@ func (x *ChangeHosts) String() string {
 func (*ChangeHosts) ProtoMessage() {}
 
 func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6023,7 +6341,7 @@ func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeHosts.ProtoReflect.Descriptor instead.
 func (*ChangeHosts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ChangeHosts) GetRequest() *v1.ChangeHostsRequest {
@@ -6073,6 +6391,7 @@ type Entry struct {
 	//	*Entry_ReservationUsage
 	//	*Entry_Incident
 	//	*Entry_NodeEvent
+	//	*Entry_DependencyReview
 	Item          isEntry_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6080,7 +6399,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6092,7 +6411,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6105,7 +6424,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Entry) GetKey() string {
@@ -6390,6 +6709,15 @@ func (x *Entry) GetNodeEvent() *v1.NodeEvent {
 	return nil
 }
 
+func (x *Entry) GetDependencyReview() *DependencyReview {
+	if x != nil {
+		if x, ok := x.Item.(*Entry_DependencyReview); ok {
+			return x.DependencyReview
+		}
+	}
+	return nil
+}
+
 type isEntry_Item interface {
 	isEntry_Item()
 }
@@ -6540,6 +6868,11 @@ type Entry_NodeEvent struct {
 	NodeEvent *v1.NodeEvent `protobuf:"bytes,93,opt,name=node_event,json=nodeEvent,proto3,oneof"`
 }
 
+type Entry_DependencyReview struct {
+	// A change that some waiting jobs have yet to follow (feature level 13).
+	DependencyReview *DependencyReview `protobuf:"bytes,910,opt,name=dependency_review,json=dependencyReview,proto3,oneof"`
+}
+
 func (*Entry_Account) isEntry_Item() {}
 
 func (*Entry_User) isEntry_Item() {}
@@ -6598,6 +6931,8 @@ func (*Entry_Incident) isEntry_Item() {}
 
 func (*Entry_NodeEvent) isEntry_Item() {}
 
+func (*Entry_DependencyReview) isEntry_Item() {}
+
 // RequestRecord remembers the answer to a request for 15 minutes of state time.
 type RequestRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6617,7 +6952,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6629,7 +6964,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6642,7 +6977,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -6703,7 +7038,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6715,7 +7050,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6728,7 +7063,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *BlobRecord) GetSha256() string {
@@ -6793,7 +7128,7 @@ type FormerLease struct {
 
 func (x *FormerLease) Reset() {
 	*x = FormerLease{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6805,7 +7140,7 @@ func (x *FormerLease) String() string {
 func (*FormerLease) ProtoMessage() {}
 
 func (x *FormerLease) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6818,7 +7153,7 @@ func (x *FormerLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerLease.ProtoReflect.Descriptor instead.
 func (*FormerLease) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *FormerLease) GetDeadlineMs() uint64 {
@@ -6874,7 +7209,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6886,7 +7221,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6899,7 +7234,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Cluster) GetClusterId() string {
@@ -7034,7 +7369,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7046,7 +7381,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7059,7 +7394,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Record) GetItem() isRecord_Item {
@@ -7297,7 +7632,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7309,7 +7644,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7322,7 +7657,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Ledger) GetJobId() uint32 {
@@ -7361,7 +7696,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+	mi := &file_muster_log_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7373,7 +7708,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+	mi := &file_muster_log_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7386,7 +7721,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Tombstone) GetKind() string {
@@ -7427,7 +7762,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[69]
+	mi := &file_muster_log_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7439,7 +7774,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[69]
+	mi := &file_muster_log_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7452,7 +7787,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -7494,7 +7829,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[70]
+	mi := &file_muster_log_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7506,7 +7841,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[70]
+	mi := &file_muster_log_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7519,7 +7854,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -7544,7 +7879,7 @@ type ReviewRun struct {
 
 func (x *ReviewRun) Reset() {
 	*x = ReviewRun{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+	mi := &file_muster_log_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7556,7 +7891,7 @@ func (x *ReviewRun) String() string {
 func (*ReviewRun) ProtoMessage() {}
 
 func (x *ReviewRun) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+	mi := &file_muster_log_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7569,7 +7904,7 @@ func (x *ReviewRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRun.ProtoReflect.Descriptor instead.
 func (*ReviewRun) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ReviewRun) GetJobId() uint32 {
@@ -7608,7 +7943,7 @@ type ReviewAttempt struct {
 
 func (x *ReviewAttempt) Reset() {
 	*x = ReviewAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[72]
+	mi := &file_muster_log_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7620,7 +7955,7 @@ func (x *ReviewAttempt) String() string {
 func (*ReviewAttempt) ProtoMessage() {}
 
 func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[72]
+	mi := &file_muster_log_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7633,7 +7968,7 @@ func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewAttempt.ProtoReflect.Descriptor instead.
 func (*ReviewAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ReviewAttempt) GetJobId() uint32 {
@@ -7663,7 +7998,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x1cmuster/api/v1/incident.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x1amuster/api/v1/policy.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xfe\x1f\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xd8 \n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -7742,7 +8077,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x0ereview_attempt\x184 \x01(\v2\x1c.muster.log.v1.ReviewAttemptH\x00R\rreviewAttempt\x12B\n" +
 	"\rreview_repair\x185 \x01(\v2\x1b.muster.log.v1.ReviewRepairH\x00R\freviewRepair\x12:\n" +
 	"\n" +
-	"review_run\x18\xf4\x03 \x01(\v2\x18.muster.log.v1.ReviewRunH\x00R\treviewRunB\x04\n" +
+	"review_run\x18\xf4\x03 \x01(\v2\x18.muster.log.v1.ReviewRunH\x00R\treviewRun\x12X\n" +
+	"\x14resolve_dependencies\x18\x8e\a \x01(\v2\".muster.log.v1.ResolveDependenciesH\x00R\x13resolveDependenciesB\x04\n" +
 	"\x02op\"\xad\x01\n" +
 	"\x0eObserveAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -7764,7 +8100,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12*\n" +
 	"\x03add\x18\x03 \x01(\v2\x18.muster.api.v1.PlacementR\x03add\x12\x18\n" +
-	"\arelease\x18\x04 \x03(\rR\arelease\"\xb5\x03\n" +
+	"\arelease\x18\x04 \x03(\rR\arelease\"\xed\x03\n" +
 	"\x06Result\x124\n" +
 	"\arefusal\x18\x01 \x01(\v2\x1a.muster.api.v1.ErrorDetailR\arefusal\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12)\n" +
@@ -7779,7 +8115,29 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"node_epoch\x18\t \x01(\rR\tnodeEpoch\x12\x16\n" +
 	"\x06stored\x18\n" +
 	" \x01(\x04R\x06stored\x12\x18\n" +
-	"\aattempt\x18\v \x01(\rR\aattempt\"\x9a\x02\n" +
+	"\aattempt\x18\v \x01(\rR\aattempt\x126\n" +
+	"\tremainder\x18\f \x01(\v2\x18.muster.log.v1.RemainderR\tremainder\"\x93\x01\n" +
+	"\tRemainder\x12\x17\n" +
+	"\ajob_ids\x18\x01 \x03(\rR\x06jobIds\x128\n" +
+	"\belements\x18\x02 \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\x123\n" +
+	"\bbookmark\x18\x03 \x01(\v2\x17.muster.log.v1.BookmarkR\bbookmark\"}\n" +
+	"\bBookmark\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
+	"\aindexes\x18\x02 \x01(\tR\aindexes\x12\x1f\n" +
+	"\vfrom_record\x18\x03 \x01(\rR\n" +
+	"fromRecord\x12\x1f\n" +
+	"\vhas_changed\x18\x04 \x01(\bR\n" +
+	"hasChanged\"\x15\n" +
+	"\x13ResolveDependencies\"\xde\x01\n" +
+	"\x10DependencyReview\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
+	"\aindexes\x18\x02 \x01(\tR\aindexes\x12#\n" +
+	"\rdecides_whole\x18\x03 \x01(\bR\fdecidesWhole\x12\x18\n" +
+	"\aclasses\x18\x04 \x01(\rR\aclasses\x12\x1b\n" +
+	"\tfrom_part\x18\x05 \x01(\rR\bfromPart\x12\x1d\n" +
+	"\n" +
+	"from_array\x18\x06 \x01(\rR\tfromArray\x12\x1e\n" +
+	"\vfrom_job_id\x18\a \x01(\rR\tfromJobId\"\x9a\x02\n" +
 	"\tBootstrap\x12B\n" +
 	"\rconfiguration\x18\x01 \x01(\v2\x1c.muster.api.v1.ConfigurationR\rconfiguration\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\"\n" +
@@ -7815,7 +8173,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04keys\x18\xf0\x01 \x03(\v2\x1c.muster.log.v1.SubmissionKeyR\x04keys\"9\n" +
 	"\vBlobContent\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\tR\x06sha256\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\xf3\x02\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xa8\x03\n" +
 	"\n" +
 	"CancelJobs\x12\x17\n" +
 	"\ajob_ids\x18\x01 \x03(\rR\x06jobIds\x12\x16\n" +
@@ -7831,12 +8189,14 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\belements\x18\t \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\x12'\n" +
 	"\x0fmissed_deadline\x18\n" +
 	" \x01(\bR\x0emissedDeadline\x12\"\n" +
-	"\fnotification\x18\x14 \x01(\tR\fnotificationB\a\n" +
-	"\x05_step\"{\n" +
+	"\fnotification\x18\x14 \x01(\tR\fnotification\x123\n" +
+	"\bbookmark\x18\x15 \x01(\v2\x17.muster.log.v1.BookmarkR\bbookmarkB\a\n" +
+	"\x05_step\"\xb0\x01\n" +
 	"\n" +
 	"UpdateJobs\x129\n" +
 	"\arequest\x18\x01 \x01(\v2\x1f.muster.api.v1.UpdateJobRequestR\arequest\x122\n" +
-	"\bhook_saw\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\ahookSaw\"\xbe\x03\n" +
+	"\bhook_saw\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\ahookSaw\x123\n" +
+	"\bbookmark\x18\x03 \x01(\v2\x17.muster.log.v1.BookmarkR\bbookmark\"\xbe\x03\n" +
 	"\x05Place\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12)\n" +
@@ -8144,7 +8504,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04host\x18\x01 \x01(\v2\x13.muster.api.v1.HostR\x04host\x12#\n" +
 	"\rrequire_trust\x18\x02 \x01(\bR\frequireTrust\"J\n" +
 	"\vChangeHosts\x12;\n" +
-	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.ChangeHostsRequestR\arequest\"\xb2\x0e\n" +
+	"\arequest\x18\x01 \x01(\v2!.muster.api.v1.ChangeHostsRequestR\arequest\"\x83\x0f\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x122\n" +
@@ -8186,7 +8546,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\bincident\x18\n" +
 	" \x01(\v2\x17.muster.api.v1.IncidentH\x00R\bincident\x129\n" +
 	"\n" +
-	"node_event\x18] \x01(\v2\x18.muster.api.v1.NodeEventH\x00R\tnodeEventB\x06\n" +
+	"node_event\x18] \x01(\v2\x18.muster.api.v1.NodeEventH\x00R\tnodeEvent\x12O\n" +
+	"\x11dependency_review\x18\x8e\a \x01(\v2\x1f.muster.log.v1.DependencyReviewH\x00R\x10dependencyReviewB\x06\n" +
 	"\x04item\"\xf9\x01\n" +
 	"\rRequestRecord\x12\x1d\n" +
 	"\n" +
@@ -8284,7 +8645,7 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -8292,433 +8653,444 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*ReplaceNodes)(nil),                // 3: muster.log.v1.ReplaceNodes
 	(*ChangeSpares)(nil),                // 4: muster.log.v1.ChangeSpares
 	(*Result)(nil),                      // 5: muster.log.v1.Result
-	(*Bootstrap)(nil),                   // 6: muster.log.v1.Bootstrap
-	(*TermStart)(nil),                   // 7: muster.log.v1.TermStart
-	(*Position)(nil),                    // 8: muster.log.v1.Position
-	(*Rollback)(nil),                    // 9: muster.log.v1.Rollback
-	(*SubmitJobs)(nil),                  // 10: muster.log.v1.SubmitJobs
-	(*BlobContent)(nil),                 // 11: muster.log.v1.BlobContent
-	(*CancelJobs)(nil),                  // 12: muster.log.v1.CancelJobs
-	(*UpdateJobs)(nil),                  // 13: muster.log.v1.UpdateJobs
-	(*Place)(nil),                       // 14: muster.log.v1.Place
-	(*StartAttempt)(nil),                // 15: muster.log.v1.StartAttempt
-	(*ResumeCheck)(nil),                 // 16: muster.log.v1.ResumeCheck
-	(*EndAttempt)(nil),                  // 17: muster.log.v1.EndAttempt
-	(*CreateStep)(nil),                  // 18: muster.log.v1.CreateStep
-	(*StartStep)(nil),                   // 19: muster.log.v1.StartStep
-	(*EndStep)(nil),                     // 20: muster.log.v1.EndStep
-	(*TaskReport)(nil),                  // 21: muster.log.v1.TaskReport
-	(*CheckpointSeen)(nil),              // 22: muster.log.v1.CheckpointSeen
-	(*Hung)(nil),                        // 23: muster.log.v1.Hung
-	(*Progressed)(nil),                  // 24: muster.log.v1.Progressed
-	(*StepEnded)(nil),                   // 25: muster.log.v1.StepEnded
-	(*AttemptReaped)(nil),               // 26: muster.log.v1.AttemptReaped
-	(*HangInspected)(nil),               // 27: muster.log.v1.HangInspected
-	(*ReviewRepair)(nil),                // 28: muster.log.v1.ReviewRepair
-	(*PrepareFailed)(nil),               // 29: muster.log.v1.PrepareFailed
-	(*ReportTasks)(nil),                 // 30: muster.log.v1.ReportTasks
-	(*ReportHealth)(nil),                // 31: muster.log.v1.ReportHealth
-	(*JoinNode)(nil),                    // 32: muster.log.v1.JoinNode
-	(*LoseNode)(nil),                    // 33: muster.log.v1.LoseNode
-	(*FenceNode)(nil),                   // 34: muster.log.v1.FenceNode
-	(*SuspectNode)(nil),                 // 35: muster.log.v1.SuspectNode
-	(*AssignWitnesses)(nil),             // 36: muster.log.v1.AssignWitnesses
-	(*WitnessChange)(nil),               // 37: muster.log.v1.WitnessChange
-	(*Outage)(nil),                      // 38: muster.log.v1.Outage
-	(*CommitCheckpoint)(nil),            // 39: muster.log.v1.CommitCheckpoint
-	(*UpdateCheckpoint)(nil),            // 40: muster.log.v1.UpdateCheckpoint
-	(*ReleaseNodes)(nil),                // 41: muster.log.v1.ReleaseNodes
-	(*NoticeAttempt)(nil),               // 42: muster.log.v1.NoticeAttempt
-	(*UpdateNodes)(nil),                 // 43: muster.log.v1.UpdateNodes
-	(*AdministerNodes)(nil),             // 44: muster.log.v1.AdministerNodes
-	(*Configure)(nil),                   // 45: muster.log.v1.Configure
-	(*PutBlob)(nil),                     // 46: muster.log.v1.PutBlob
-	(*AnnounceMember)(nil),              // 47: muster.log.v1.AnnounceMember
-	(*RaiseLevel)(nil),                  // 48: muster.log.v1.RaiseLevel
-	(*Tick)(nil),                        // 49: muster.log.v1.Tick
-	(*ExplainJobs)(nil),                 // 50: muster.log.v1.ExplainJobs
-	(*StepProgress)(nil),                // 51: muster.log.v1.StepProgress
-	(*JobReason)(nil),                   // 52: muster.log.v1.JobReason
-	(*Prune)(nil),                       // 53: muster.log.v1.Prune
-	(*ChangeAccounts)(nil),              // 54: muster.log.v1.ChangeAccounts
-	(*ChangeReservation)(nil),           // 55: muster.log.v1.ChangeReservation
-	(*UserGroups)(nil),                  // 56: muster.log.v1.UserGroups
-	(*PublishOutputs)(nil),              // 57: muster.log.v1.PublishOutputs
-	(*ChangeJoinToken)(nil),             // 58: muster.log.v1.ChangeJoinToken
-	(*RegisterHost)(nil),                // 59: muster.log.v1.RegisterHost
-	(*ChangeHosts)(nil),                 // 60: muster.log.v1.ChangeHosts
-	(*Entry)(nil),                       // 61: muster.log.v1.Entry
-	(*RequestRecord)(nil),               // 62: muster.log.v1.RequestRecord
-	(*BlobRecord)(nil),                  // 63: muster.log.v1.BlobRecord
-	(*FormerLease)(nil),                 // 64: muster.log.v1.FormerLease
-	(*Cluster)(nil),                     // 65: muster.log.v1.Cluster
-	(*Record)(nil),                      // 66: muster.log.v1.Record
-	(*Ledger)(nil),                      // 67: muster.log.v1.Ledger
-	(*Tombstone)(nil),                   // 68: muster.log.v1.Tombstone
-	(*SnapshotHeader)(nil),              // 69: muster.log.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),             // 70: muster.log.v1.SnapshotTrailer
-	(*ReviewRun)(nil),                   // 71: muster.log.v1.ReviewRun
-	(*ReviewAttempt)(nil),               // 72: muster.log.v1.ReviewAttempt
-	(*timestamppb.Timestamp)(nil),       // 73: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 74: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 75: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 76: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 77: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 78: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 79: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 80: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 81: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 82: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 83: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 84: muster.log.v1.AcknowledgeWebhook
-	(*AnnounceAttention)(nil),           // 85: muster.log.v1.AnnounceAttention
-	(*RecordAudit)(nil),                 // 86: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 87: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 88: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 89: muster.api.v1.Fence
-	(*v1.Straggler)(nil),                // 90: muster.api.v1.Straggler
-	(*v1.Placement)(nil),                // 91: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 92: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 93: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 94: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 95: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 96: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 97: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 98: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 99: muster.log.v1.SubmissionKey
-	(*v1.ArrayElements)(nil),            // 100: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 101: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 102: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 103: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 104: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 105: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 106: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 107: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 108: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 109: muster.api.v1.InfrastructureFault
-	(*v1.BadOutput)(nil),                // 110: muster.api.v1.BadOutput
-	(*v1.PairAnswer)(nil),               // 111: muster.api.v1.PairAnswer
-	(*v1.AttemptWarning)(nil),           // 112: muster.api.v1.AttemptWarning
-	(*v1.Finding)(nil),                  // 113: muster.api.v1.Finding
-	(*v1.TrainingEnd)(nil),              // 114: muster.api.v1.TrainingEnd
-	(*v1.LossRange)(nil),                // 115: muster.api.v1.LossRange
-	(*v1.Checkpoint)(nil),               // 116: muster.api.v1.Checkpoint
-	(*v1.FiniteLoss)(nil),               // 117: muster.api.v1.FiniteLoss
-	(*v1.TaskExit)(nil),                 // 118: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 119: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 120: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 121: muster.api.v1.StorageFault
-	(*v1.ProgramError)(nil),             // 122: muster.api.v1.ProgramError
-	(v1.NoticeSight)(0),                 // 123: muster.api.v1.NoticeSight
-	(*v1.GpuUsage)(nil),                 // 124: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 125: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 126: muster.api.v1.Stack
-	(*v1.CollectiveLag)(nil),            // 127: muster.api.v1.CollectiveLag
-	(*v1.WorkSigns)(nil),                // 128: muster.api.v1.WorkSigns
-	(*v1.RepairResult)(nil),             // 129: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 130: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 131: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 132: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 133: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 134: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 135: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 136: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 137: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 138: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 139: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 140: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 141: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 142: muster.api.v1.ChangeAccountsRequest
-	(*v1.FollowedFile)(nil),             // 143: muster.api.v1.FollowedFile
-	(*v1.PutBlobRequest)(nil),           // 144: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 145: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 146: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 147: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 148: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 149: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 150: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 151: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 152: muster.api.v1.Account
-	(*v1.User)(nil),                     // 153: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 154: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 155: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 156: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 157: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 158: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 159: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 160: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 161: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 162: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 163: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 164: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 165: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 166: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 167: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 168: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 169: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 170: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 171: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 172: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 173: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 174: muster.api.v1.PoolStatus
-	(*MachineRecord)(nil),               // 175: muster.log.v1.MachineRecord
-	(*v1.ReservationUsage)(nil),         // 176: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 177: muster.api.v1.Incident
-	(*v1.NodeEvent)(nil),                // 178: muster.api.v1.NodeEvent
-	(*v1.Job)(nil),                      // 179: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 180: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 181: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 182: muster.api.v1.Node
+	(*Remainder)(nil),                   // 6: muster.log.v1.Remainder
+	(*Bookmark)(nil),                    // 7: muster.log.v1.Bookmark
+	(*ResolveDependencies)(nil),         // 8: muster.log.v1.ResolveDependencies
+	(*DependencyReview)(nil),            // 9: muster.log.v1.DependencyReview
+	(*Bootstrap)(nil),                   // 10: muster.log.v1.Bootstrap
+	(*TermStart)(nil),                   // 11: muster.log.v1.TermStart
+	(*Position)(nil),                    // 12: muster.log.v1.Position
+	(*Rollback)(nil),                    // 13: muster.log.v1.Rollback
+	(*SubmitJobs)(nil),                  // 14: muster.log.v1.SubmitJobs
+	(*BlobContent)(nil),                 // 15: muster.log.v1.BlobContent
+	(*CancelJobs)(nil),                  // 16: muster.log.v1.CancelJobs
+	(*UpdateJobs)(nil),                  // 17: muster.log.v1.UpdateJobs
+	(*Place)(nil),                       // 18: muster.log.v1.Place
+	(*StartAttempt)(nil),                // 19: muster.log.v1.StartAttempt
+	(*ResumeCheck)(nil),                 // 20: muster.log.v1.ResumeCheck
+	(*EndAttempt)(nil),                  // 21: muster.log.v1.EndAttempt
+	(*CreateStep)(nil),                  // 22: muster.log.v1.CreateStep
+	(*StartStep)(nil),                   // 23: muster.log.v1.StartStep
+	(*EndStep)(nil),                     // 24: muster.log.v1.EndStep
+	(*TaskReport)(nil),                  // 25: muster.log.v1.TaskReport
+	(*CheckpointSeen)(nil),              // 26: muster.log.v1.CheckpointSeen
+	(*Hung)(nil),                        // 27: muster.log.v1.Hung
+	(*Progressed)(nil),                  // 28: muster.log.v1.Progressed
+	(*StepEnded)(nil),                   // 29: muster.log.v1.StepEnded
+	(*AttemptReaped)(nil),               // 30: muster.log.v1.AttemptReaped
+	(*HangInspected)(nil),               // 31: muster.log.v1.HangInspected
+	(*ReviewRepair)(nil),                // 32: muster.log.v1.ReviewRepair
+	(*PrepareFailed)(nil),               // 33: muster.log.v1.PrepareFailed
+	(*ReportTasks)(nil),                 // 34: muster.log.v1.ReportTasks
+	(*ReportHealth)(nil),                // 35: muster.log.v1.ReportHealth
+	(*JoinNode)(nil),                    // 36: muster.log.v1.JoinNode
+	(*LoseNode)(nil),                    // 37: muster.log.v1.LoseNode
+	(*FenceNode)(nil),                   // 38: muster.log.v1.FenceNode
+	(*SuspectNode)(nil),                 // 39: muster.log.v1.SuspectNode
+	(*AssignWitnesses)(nil),             // 40: muster.log.v1.AssignWitnesses
+	(*WitnessChange)(nil),               // 41: muster.log.v1.WitnessChange
+	(*Outage)(nil),                      // 42: muster.log.v1.Outage
+	(*CommitCheckpoint)(nil),            // 43: muster.log.v1.CommitCheckpoint
+	(*UpdateCheckpoint)(nil),            // 44: muster.log.v1.UpdateCheckpoint
+	(*ReleaseNodes)(nil),                // 45: muster.log.v1.ReleaseNodes
+	(*NoticeAttempt)(nil),               // 46: muster.log.v1.NoticeAttempt
+	(*UpdateNodes)(nil),                 // 47: muster.log.v1.UpdateNodes
+	(*AdministerNodes)(nil),             // 48: muster.log.v1.AdministerNodes
+	(*Configure)(nil),                   // 49: muster.log.v1.Configure
+	(*PutBlob)(nil),                     // 50: muster.log.v1.PutBlob
+	(*AnnounceMember)(nil),              // 51: muster.log.v1.AnnounceMember
+	(*RaiseLevel)(nil),                  // 52: muster.log.v1.RaiseLevel
+	(*Tick)(nil),                        // 53: muster.log.v1.Tick
+	(*ExplainJobs)(nil),                 // 54: muster.log.v1.ExplainJobs
+	(*StepProgress)(nil),                // 55: muster.log.v1.StepProgress
+	(*JobReason)(nil),                   // 56: muster.log.v1.JobReason
+	(*Prune)(nil),                       // 57: muster.log.v1.Prune
+	(*ChangeAccounts)(nil),              // 58: muster.log.v1.ChangeAccounts
+	(*ChangeReservation)(nil),           // 59: muster.log.v1.ChangeReservation
+	(*UserGroups)(nil),                  // 60: muster.log.v1.UserGroups
+	(*PublishOutputs)(nil),              // 61: muster.log.v1.PublishOutputs
+	(*ChangeJoinToken)(nil),             // 62: muster.log.v1.ChangeJoinToken
+	(*RegisterHost)(nil),                // 63: muster.log.v1.RegisterHost
+	(*ChangeHosts)(nil),                 // 64: muster.log.v1.ChangeHosts
+	(*Entry)(nil),                       // 65: muster.log.v1.Entry
+	(*RequestRecord)(nil),               // 66: muster.log.v1.RequestRecord
+	(*BlobRecord)(nil),                  // 67: muster.log.v1.BlobRecord
+	(*FormerLease)(nil),                 // 68: muster.log.v1.FormerLease
+	(*Cluster)(nil),                     // 69: muster.log.v1.Cluster
+	(*Record)(nil),                      // 70: muster.log.v1.Record
+	(*Ledger)(nil),                      // 71: muster.log.v1.Ledger
+	(*Tombstone)(nil),                   // 72: muster.log.v1.Tombstone
+	(*SnapshotHeader)(nil),              // 73: muster.log.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),             // 74: muster.log.v1.SnapshotTrailer
+	(*ReviewRun)(nil),                   // 75: muster.log.v1.ReviewRun
+	(*ReviewAttempt)(nil),               // 76: muster.log.v1.ReviewAttempt
+	(*timestamppb.Timestamp)(nil),       // 77: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 78: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 79: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 80: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 81: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 82: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 83: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 84: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 85: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 86: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 87: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 88: muster.log.v1.AcknowledgeWebhook
+	(*AnnounceAttention)(nil),           // 89: muster.log.v1.AnnounceAttention
+	(*RecordAudit)(nil),                 // 90: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 91: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 92: muster.log.v1.ChangePower
+	(*v1.Fence)(nil),                    // 93: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 94: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 95: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 96: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 97: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 98: muster.api.v1.SubmitResult
+	(*v1.ArrayElements)(nil),            // 99: muster.api.v1.ArrayElements
+	(*v1.Configuration)(nil),            // 100: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 101: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 102: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 103: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 104: muster.log.v1.SubmissionKey
+	(*v1.UpdateJobRequest)(nil),         // 105: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 106: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 107: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 108: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 109: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 110: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 111: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 112: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 113: muster.api.v1.InfrastructureFault
+	(*v1.BadOutput)(nil),                // 114: muster.api.v1.BadOutput
+	(*v1.PairAnswer)(nil),               // 115: muster.api.v1.PairAnswer
+	(*v1.AttemptWarning)(nil),           // 116: muster.api.v1.AttemptWarning
+	(*v1.Finding)(nil),                  // 117: muster.api.v1.Finding
+	(*v1.TrainingEnd)(nil),              // 118: muster.api.v1.TrainingEnd
+	(*v1.LossRange)(nil),                // 119: muster.api.v1.LossRange
+	(*v1.Checkpoint)(nil),               // 120: muster.api.v1.Checkpoint
+	(*v1.FiniteLoss)(nil),               // 121: muster.api.v1.FiniteLoss
+	(*v1.TaskExit)(nil),                 // 122: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 123: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 124: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 125: muster.api.v1.StorageFault
+	(*v1.ProgramError)(nil),             // 126: muster.api.v1.ProgramError
+	(v1.NoticeSight)(0),                 // 127: muster.api.v1.NoticeSight
+	(*v1.GpuUsage)(nil),                 // 128: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 129: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 130: muster.api.v1.Stack
+	(*v1.CollectiveLag)(nil),            // 131: muster.api.v1.CollectiveLag
+	(*v1.WorkSigns)(nil),                // 132: muster.api.v1.WorkSigns
+	(*v1.RepairResult)(nil),             // 133: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 134: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 135: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 136: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 137: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 138: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 139: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 140: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 141: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 142: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 143: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 144: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 145: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 146: muster.api.v1.ChangeAccountsRequest
+	(*v1.FollowedFile)(nil),             // 147: muster.api.v1.FollowedFile
+	(*v1.PutBlobRequest)(nil),           // 148: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 149: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 150: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 151: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 152: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 153: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 154: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 155: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 156: muster.api.v1.Account
+	(*v1.User)(nil),                     // 157: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 158: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 159: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 160: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 161: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 162: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 163: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 164: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 165: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 166: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 167: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 168: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 169: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 170: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 171: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 172: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 173: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 174: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 175: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 176: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 177: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 178: muster.api.v1.PoolStatus
+	(*MachineRecord)(nil),               // 179: muster.log.v1.MachineRecord
+	(*v1.ReservationUsage)(nil),         // 180: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 181: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 182: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 183: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 184: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 185: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 186: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	73,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	74,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	75,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
-	10,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
-	12,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
-	13,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
-	14,  // 7: muster.log.v1.Command.place:type_name -> muster.log.v1.Place
-	15,  // 8: muster.log.v1.Command.start_attempt:type_name -> muster.log.v1.StartAttempt
-	17,  // 9: muster.log.v1.Command.end_attempt:type_name -> muster.log.v1.EndAttempt
-	18,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
-	19,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
-	20,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
-	30,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
-	32,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
-	33,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
-	34,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
-	43,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
-	45,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
-	46,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
-	47,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
-	48,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
-	49,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
-	50,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
-	53,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
-	6,   // 25: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
-	31,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
-	35,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
-	39,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
-	40,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
-	41,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
-	42,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
-	54,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
-	55,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
-	57,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	76,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	77,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
-	44,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
-	58,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
-	59,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
-	60,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	78,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	79,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	80,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	81,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	82,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	83,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	84,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	85,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
-	86,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	87,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	88,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
-	36,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
+	77,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	78,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	79,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	14,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
+	16,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
+	17,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
+	18,  // 7: muster.log.v1.Command.place:type_name -> muster.log.v1.Place
+	19,  // 8: muster.log.v1.Command.start_attempt:type_name -> muster.log.v1.StartAttempt
+	21,  // 9: muster.log.v1.Command.end_attempt:type_name -> muster.log.v1.EndAttempt
+	22,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
+	23,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
+	24,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
+	34,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
+	36,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
+	37,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
+	38,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
+	47,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
+	49,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
+	50,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
+	51,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
+	52,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
+	53,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
+	54,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
+	57,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
+	10,  // 25: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
+	35,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
+	39,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
+	43,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
+	44,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
+	45,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
+	46,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
+	58,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
+	59,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
+	61,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
+	80,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	81,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	48,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
+	62,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
+	63,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
+	64,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
+	82,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	83,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	84,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	85,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	86,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	87,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	88,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	89,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
+	90,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	91,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	92,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	40,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
 	4,   // 53: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
 	3,   // 54: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
 	2,   // 55: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
-	56,  // 56: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
-	72,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
-	28,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
-	71,  // 59: muster.log.v1.Command.review_run:type_name -> muster.log.v1.ReviewRun
-	89,  // 60: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
-	90,  // 61: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
-	89,  // 62: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
-	91,  // 63: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
-	89,  // 64: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	91,  // 65: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	92,  // 66: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	93,  // 67: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	94,  // 68: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	92,  // 69: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	95,  // 70: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	9,   // 71: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	73,  // 72: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	93,  // 73: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	7,   // 74: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	73,  // 75: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	8,   // 76: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	8,   // 77: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	96,  // 78: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	97,  // 79: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	11,  // 80: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	98,  // 81: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	99,  // 82: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	100, // 83: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	101, // 84: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	93,  // 85: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	91,  // 86: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	91,  // 87: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	89,  // 88: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	102, // 89: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	16,  // 90: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	103, // 91: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	104, // 92: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	89,  // 93: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	105, // 94: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	73,  // 95: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	106, // 96: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	11,  // 97: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	98,  // 98: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	89,  // 99: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	102, // 100: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	89,  // 101: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	107, // 102: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	89,  // 103: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	25,  // 104: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	26,  // 105: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	29,  // 106: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	22,  // 107: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	23,  // 108: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	24,  // 109: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	108, // 110: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	109, // 111: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	27,  // 112: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
-	110, // 113: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
-	104, // 114: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
-	111, // 115: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
-	112, // 116: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
-	113, // 117: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
-	114, // 118: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
-	115, // 119: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
-	116, // 120: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	73,  // 121: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
-	117, // 122: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	73,  // 123: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
-	115, // 124: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
-	118, // 125: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	73,  // 126: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	119, // 127: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	120, // 128: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	121, // 129: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	93,  // 130: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	122, // 131: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
-	123, // 132: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
-	124, // 133: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	125, // 134: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	73,  // 135: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	126, // 136: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	127, // 137: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
-	128, // 138: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
-	129, // 139: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	121, // 140: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	130, // 141: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	21,  // 142: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	130, // 143: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	131, // 144: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	129, // 145: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	132, // 146: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	130, // 147: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	37,  // 148: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	93,  // 149: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	133, // 150: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	73,  // 151: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	73,  // 152: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	116, // 153: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	134, // 154: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	89,  // 155: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	135, // 156: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	136, // 157: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	137, // 158: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	138, // 159: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	139, // 160: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	140, // 161: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	141, // 162: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	95,  // 163: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	93,  // 164: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	142, // 165: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	143, // 166: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
-	144, // 167: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	145, // 168: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	52,  // 169: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	51,  // 170: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	89,  // 171: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	146, // 172: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	147, // 173: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	73,  // 174: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	142, // 175: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	148, // 176: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	93,  // 177: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	149, // 178: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	150, // 179: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	151, // 180: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	93,  // 181: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	152, // 182: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	153, // 183: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	154, // 184: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	155, // 185: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	156, // 186: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	157, // 187: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	158, // 188: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	150, // 189: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	159, // 190: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	160, // 191: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	161, // 192: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	162, // 193: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	163, // 194: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	164, // 195: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	165, // 196: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	166, // 197: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	167, // 198: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	168, // 199: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	169, // 200: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	170, // 201: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	171, // 202: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	172, // 203: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	173, // 204: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	174, // 205: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	175, // 206: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
-	56,  // 207: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	176, // 208: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	177, // 209: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	178, // 210: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
-	74,  // 211: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 212: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	73,  // 213: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	73,  // 214: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	93,  // 215: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	73,  // 216: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	95,  // 217: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	93,  // 218: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	73,  // 219: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	93,  // 220: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	73,  // 221: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 222: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 223: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	38,  // 224: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	64,  // 225: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	69,  // 226: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	65,  // 227: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	179, // 228: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	180, // 229: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	181, // 230: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	182, // 231: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	145, // 232: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	63,  // 233: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	62,  // 234: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	70,  // 235: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	68,  // 236: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	67,  // 237: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	61,  // 238: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	93,  // 239: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	116, // 240: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	93,  // 241: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	93,  // 242: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	243, // [243:243] is the sub-list for method output_type
-	243, // [243:243] is the sub-list for method input_type
-	243, // [243:243] is the sub-list for extension type_name
-	243, // [243:243] is the sub-list for extension extendee
-	0,   // [0:243] is the sub-list for field type_name
+	60,  // 56: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
+	76,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
+	32,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
+	75,  // 59: muster.log.v1.Command.review_run:type_name -> muster.log.v1.ReviewRun
+	8,   // 60: muster.log.v1.Command.resolve_dependencies:type_name -> muster.log.v1.ResolveDependencies
+	93,  // 61: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	94,  // 62: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	93,  // 63: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	95,  // 64: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	93,  // 65: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	95,  // 66: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	96,  // 67: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	97,  // 68: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	98,  // 69: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	96,  // 70: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	6,   // 71: muster.log.v1.Result.remainder:type_name -> muster.log.v1.Remainder
+	99,  // 72: muster.log.v1.Remainder.elements:type_name -> muster.api.v1.ArrayElements
+	7,   // 73: muster.log.v1.Remainder.bookmark:type_name -> muster.log.v1.Bookmark
+	100, // 74: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	13,  // 75: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	77,  // 76: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	97,  // 77: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	11,  // 78: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	77,  // 79: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	12,  // 80: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	12,  // 81: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	101, // 82: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	102, // 83: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	15,  // 84: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	103, // 85: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	104, // 86: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	99,  // 87: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	7,   // 88: muster.log.v1.CancelJobs.bookmark:type_name -> muster.log.v1.Bookmark
+	105, // 89: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	97,  // 90: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	7,   // 91: muster.log.v1.UpdateJobs.bookmark:type_name -> muster.log.v1.Bookmark
+	95,  // 92: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	95,  // 93: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	93,  // 94: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	106, // 95: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	20,  // 96: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	107, // 97: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	108, // 98: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	93,  // 99: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	109, // 100: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	77,  // 101: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	110, // 102: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	15,  // 103: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	103, // 104: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	93,  // 105: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	106, // 106: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	93,  // 107: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	111, // 108: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	93,  // 109: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	29,  // 110: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	30,  // 111: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	33,  // 112: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	26,  // 113: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	27,  // 114: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	28,  // 115: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	112, // 116: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	113, // 117: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	31,  // 118: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
+	114, // 119: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
+	108, // 120: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
+	115, // 121: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
+	116, // 122: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
+	117, // 123: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
+	118, // 124: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
+	119, // 125: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
+	120, // 126: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	77,  // 127: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
+	121, // 128: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	77,  // 129: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
+	119, // 130: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
+	122, // 131: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	77,  // 132: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	123, // 133: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	124, // 134: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	125, // 135: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	97,  // 136: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	126, // 137: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
+	127, // 138: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
+	128, // 139: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	129, // 140: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	77,  // 141: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	130, // 142: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	131, // 143: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
+	132, // 144: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
+	133, // 145: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	125, // 146: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	134, // 147: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	25,  // 148: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	134, // 149: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	135, // 150: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	133, // 151: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	136, // 152: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	134, // 153: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	41,  // 154: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	97,  // 155: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	137, // 156: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	77,  // 157: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	77,  // 158: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	120, // 159: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	138, // 160: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	93,  // 161: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	139, // 162: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	140, // 163: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	141, // 164: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	142, // 165: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	143, // 166: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	144, // 167: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	145, // 168: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	100, // 169: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	97,  // 170: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	146, // 171: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	147, // 172: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
+	148, // 173: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	149, // 174: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	56,  // 175: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	55,  // 176: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	93,  // 177: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	150, // 178: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	151, // 179: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	77,  // 180: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	146, // 181: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	152, // 182: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	97,  // 183: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	153, // 184: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	154, // 185: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	155, // 186: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	97,  // 187: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	156, // 188: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	157, // 189: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	158, // 190: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	159, // 191: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	160, // 192: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	161, // 193: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	162, // 194: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	154, // 195: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	163, // 196: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	164, // 197: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	165, // 198: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	166, // 199: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	167, // 200: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	168, // 201: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	169, // 202: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	170, // 203: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	171, // 204: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	172, // 205: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	173, // 206: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	174, // 207: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	175, // 208: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	176, // 209: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	177, // 210: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	178, // 211: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	179, // 212: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
+	60,  // 213: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	180, // 214: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	181, // 215: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	182, // 216: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	9,   // 217: muster.log.v1.Entry.dependency_review:type_name -> muster.log.v1.DependencyReview
+	78,  // 218: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 219: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	77,  // 220: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	77,  // 221: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	97,  // 222: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	77,  // 223: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	100, // 224: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	97,  // 225: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	77,  // 226: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	97,  // 227: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	77,  // 228: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	11,  // 229: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	13,  // 230: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	42,  // 231: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	68,  // 232: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	73,  // 233: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	69,  // 234: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	183, // 235: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	184, // 236: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	185, // 237: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	186, // 238: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	149, // 239: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	67,  // 240: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	66,  // 241: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	74,  // 242: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	72,  // 243: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	71,  // 244: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	65,  // 245: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	97,  // 246: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	120, // 247: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	97,  // 248: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	97,  // 249: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	250, // [250:250] is the sub-list for method output_type
+	250, // [250:250] is the sub-list for method input_type
+	250, // [250:250] is the sub-list for extension type_name
+	250, // [250:250] is the sub-list for extension extendee
+	0,   // [0:250] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -8794,10 +9166,11 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ReviewAttempt)(nil),
 		(*Command_ReviewRepair)(nil),
 		(*Command_ReviewRun)(nil),
+		(*Command_ResolveDependencies)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[12].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[14].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[21].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[16].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[18].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[25].OneofWrappers = []any{
 		(*TaskReport_StepEnded)(nil),
 		(*TaskReport_AttemptReaped)(nil),
 		(*TaskReport_PrepareFailed)(nil),
@@ -8817,22 +9190,22 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_LastLosses)(nil),
 		(*TaskReport_EvaluatedReplaced)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[32].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[44].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[27].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[36].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[48].OneofWrappers = []any{
 		(*AdministerNodes_Remove)(nil),
 		(*AdministerNodes_Reboot)(nil),
 		(*AdministerNodes_CancelReboot)(nil),
 		(*AdministerNodes_AcceptHardware)(nil),
 		(*AdministerNodes_RecordRepair)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[58].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[62].OneofWrappers = []any{
 		(*ChangeJoinToken_Create)(nil),
 		(*ChangeJoinToken_Revoke)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[61].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[65].OneofWrappers = []any{
 		(*Entry_Account)(nil),
 		(*Entry_User)(nil),
 		(*Entry_Qos)(nil),
@@ -8862,8 +9235,9 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_ReservationUsage)(nil),
 		(*Entry_Incident)(nil),
 		(*Entry_NodeEvent)(nil),
+		(*Entry_DependencyReview)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[66].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[70].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Job)(nil),
@@ -8884,7 +9258,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   73,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

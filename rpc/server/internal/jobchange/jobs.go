@@ -48,15 +48,20 @@ func (s *Service) CancelJobs(ctx context.Context, request *apiv1.CancelJobsReque
 	if err != nil {
 		return nil, err
 	}
-	response := &apiv1.CancelJobsResponse{Revision: s.core.Replica.View().Revision()}
-	for part := 0; part == 0 || len(jobs.IDs)+len(jobs.Elements) > 0; part++ {
+	response := &apiv1.CancelJobsResponse{}
+	parts := &partCounter{command: command}
+	for isFirst := true; isFirst || len(jobs.IDs)+len(jobs.Elements) > 0; isFirst = false {
 		n, m := min(len(jobs.IDs), intake.MaxIDsPerCommand), 0
 		if n < intake.MaxIDsPerCommand/2 {
 			m = min(len(jobs.Elements), entriesPerCommand)
 		}
-		result, err := s.core.Commit(ctx, partOf(command, part, &logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: &logv1.CancelJobs{
-			JobIds: jobs.IDs[:n], Elements: jobs.Elements[:m], Signal: request.Signal, BatchOnly: request.BatchOnly, Full: request.Full, Step: request.Step,
-			Complete: request.Complete, ExitCode: request.ExitCode, ExitSignal: request.ExitSignal, Notification: request.Notification}}}), false)
+		result, err := s.spread(jobs.IDs[:n], jobs.Elements[:m], func(rest *logv1.Remainder) (*logv1.Result, error) {
+			return s.core.Commit(ctx, parts.next(&logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: &logv1.CancelJobs{
+				JobIds: rest.JobIds, Elements: rest.Elements, Bookmark: rest.Bookmark,
+				Signal: request.Signal, BatchOnly: request.BatchOnly, Full: request.Full, Step: request.Step,
+				Complete: request.Complete, ExitCode: request.ExitCode, ExitSignal: request.ExitSignal, Notification: request.Notification,
+			}}}), false)
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -116,8 +121,12 @@ func (s *Service) UpdateJob(ctx context.Context, request *apiv1.UpdateJobRequest
 	if err != nil {
 		return nil, err
 	}
-	command.Op = &logv1.Command_UpdateJobs{UpdateJobs: op}
-	result, err := s.proposeWithLookup(ctx, command)
+	parts := &partCounter{command: command}
+	result, err := s.spread(op.Request.JobIds, op.Request.Elements, func(rest *logv1.Remainder) (*logv1.Result, error) {
+		part := proto.CloneOf(op)
+		part.Request.JobIds, part.Request.Elements, part.Bookmark = rest.JobIds, rest.Elements, rest.Bookmark
+		return s.proposeWithLookup(ctx, parts.next(&logv1.Command{Op: &logv1.Command_UpdateJobs{UpdateJobs: part}}))
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/fsm/level"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
 
@@ -28,6 +30,36 @@ func partOf(command *logv1.Command, part int, op *logv1.Command) *logv1.Command 
 	op.PayloadSha256 = command.PayloadSha256
 	op.Traceparent = command.Traceparent
 	return op
+}
+
+// partCounter numbers the commands of a request whose number is not known in advance.
+type partCounter struct {
+	command *logv1.Command
+	made    int
+}
+
+func (c *partCounter) next(op *logv1.Command) *logv1.Command {
+	c.made++
+	return partOf(c.command, c.made-1, op)
+}
+
+// spread changes jobs with as many commands as Apply asks for, and merges their results. Each command follows from the result before,
+// which the state remembers, so a repeated request has the same commands and goes on where the first has stopped.
+func (s *Service) spread(ids []uint32, elements []*apiv1.ArrayElements, propose func(*logv1.Remainder) (*logv1.Result, error)) (*logv1.Result, error) {
+	rest, all := &logv1.Remainder{JobIds: ids, Elements: elements}, &logv1.Result{}
+	if s.core.Replica.View().Level() >= level.BoundedEntries {
+		rest.Bookmark = &logv1.Bookmark{}
+	}
+	for rest != nil {
+		result, err := propose(rest)
+		if err != nil || result.Refusal != nil {
+			return result, err
+		}
+		all.JobIds, all.Refusals = append(all.JobIds, result.JobIds...), append(all.Refusals, result.Refusals...)
+		all.Revision, all.RepeatedRequest = result.Revision, all.RepeatedRequest || result.RepeatedRequest
+		rest = result.Remainder
+	}
+	return all, nil
 }
 
 // split divides submissions so that the specs of each part fit into one log entry beside inline blobs. It depends on
