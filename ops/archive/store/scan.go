@@ -54,24 +54,53 @@ func (s *Store) Job(ctx context.Context, id uint32) (*logv1.ArchivedJob, error) 
 	return found, err
 }
 
+// namedBatch is how many named jobs are looked up at a time. It is above a page of a listing, and keeps the page's cost independent of
+// the size of an array.
+const namedBatch = 2048
+
 func (s *Store) scanNamed(ctx context.Context, q Query, visit func(*logv1.ArchivedJob) bool) error {
-	ids := slices.Clone(q.JobIDs)
+	jobIDs := slices.Sorted(slices.Values(q.JobIDs))
+	// Most names are of whole arrays, which so share one statement.
+	arraysByRange := map[indexRange][]uint32{}
 	for _, e := range q.Elements {
-		more, err := collect[uint32](s.reads.QueryContext(ctx, `SELECT id FROM jobs INDEXED BY jobs_by_array
-			WHERE array_id > 0 AND array_id = ? AND id >= ? AND last_index >= ? AND first_index <= ?`, e.Array, q.FromID, e.First, e.Last))
-		if err != nil {
+		indexes := indexRange{e.First, e.Last}
+		arraysByRange[indexes] = append(arraysByRange[indexes], e.Array)
+	}
+	for from := q.FromID; ; {
+		ids, err := s.nextNamed(ctx, jobIDs, arraysByRange, from)
+		if err != nil || len(ids) == 0 {
 			return err
+		}
+		where := q.conditions()
+		addList(&where, "id", ids)
+		more, err := s.visitJobs(ctx, "NOT INDEXED", where, visit)
+		last := ids[len(ids)-1]
+		if err != nil || !more || len(ids) < namedBatch || last == math.MaxUint32 {
+			return err
+		}
+		from = last + 1
+	}
+}
+
+type indexRange struct{ first, last uint32 }
+
+// nextNamed returns the lowest namedBatch ids, from an id on, among sorted job ids and the records of arrays.
+func (s *Store) nextNamed(ctx context.Context, jobIDs []uint32, arraysByRange map[indexRange][]uint32, from uint32) ([]uint32, error) {
+	start, _ := slices.BinarySearch(jobIDs, from)
+	ids := slices.Clone(jobIDs[start:])
+	for indexes, arrays := range arraysByRange {
+		where := conditions{"array_id > 0 AND id >= ? AND last_index >= ? AND first_index <= ?", []any{from, indexes.first, indexes.last}}
+		addList(&where, "array_id", arrays)
+		more, err := collect[uint32](s.reads.QueryContext(ctx,
+			"SELECT id FROM jobs INDEXED BY jobs_by_array WHERE "+where.sql+" ORDER BY id LIMIT ?", append(where.args, namedBatch)...))
+		if err != nil {
+			return nil, err
 		}
 		ids = append(ids, more...)
 	}
-	where := q.conditions()
-	where.add("id >= ?", q.FromID)
-	addList(&where, "id", ids)
-	if len(ids) == 0 {
-		return nil
-	}
-	_, err := s.visitJobs(ctx, "NOT INDEXED", where, visit)
-	return err
+	slices.Sort(ids)
+	ids = slices.Compact(ids)
+	return ids[:min(len(ids), namedBatch)], nil
 }
 
 func (s *Store) scanPeriod(ctx context.Context, q Query, visit func(*logv1.ArchivedJob) bool) error {

@@ -147,6 +147,33 @@ func TestArraysAreFoundByIDAndByElement(t *testing.T) {
 	}
 }
 
+func TestNamedJobsAreFoundOnceAndInOrderAcrossBatches(t *testing.T) {
+	const jobs = 2*namedBatch + 100
+	s := openNew(t)
+	batch := Batch{Name: 1}
+	// The records of arrays 1, 2 and 3 alternate with plain jobs.
+	query := Query{FromID: 2, Elements: []Elements{WholeArray(1), WholeArray(2), {3, 10, 20}}}
+	var want []uint32
+	for id := uint32(1); id <= jobs; id++ {
+		record, array, index := finishedJob(id, completed), id%4, id/4
+		if array > 0 {
+			record.Job.Status.ArrayJobId, record.Job.Status.ArrayIndexes = array, fmt.Sprint(index)
+		}
+		if array <= 1 {
+			query.JobIDs = append(query.JobIDs, id)
+		}
+		if id >= query.FromID && (array != 3 || index >= 10 && index <= 20) {
+			want = append(want, id)
+		}
+		batch.Jobs = append(batch.Jobs, record)
+	}
+	slices.Reverse(query.JobIDs)
+	must(t, s.Append(t.Context(), batch))
+	if got := selectedIDs(t, s, query); !slices.Equal(got, want) {
+		t.Errorf("got %d jobs, want %d", len(got), len(want))
+	}
+}
+
 func TestImportBringsAStoreUpToDateAndKeepsNewerVersions(t *testing.T) {
 	source, copied := openNew(t), openNew(t)
 	script := blobOf("script", 7)
