@@ -27,12 +27,14 @@ var commandNames = []string{"sbatch", "sinfo", "squeue", "srun"}
 
 // cluster is a running cluster of either contender.
 type cluster struct {
-	// commands maps each of commandNames to its program.
+	// commands maps each of commandNames, and the command of ownListing, to its program.
 	commands map[string]string
-	env      []string
-	dir      string
-	api      apiClient
-	stop     func() error
+	// ownListing is the contender's own command line for listing the queue.
+	ownListing string
+	env        []string
+	dir        string
+	api        apiClient
+	stop       func() error
 	// queued is the number of held jobs that were submitted so far.
 	queued int
 }
@@ -88,6 +90,17 @@ func (c *cluster) timeCommand(ctx context.Context, line string, runs int, check 
 		times = append(times, float64(took)/float64(time.Millisecond))
 	}
 	return times, nil
+}
+
+// timeListing times a command line that prints a header and a line for each queued job.
+func (c *cluster) timeListing(ctx context.Context, line string, runs int) ([]float64, error) {
+	return c.timeCommand(ctx, line, runs, func(output string) error {
+		const headerLines = 1
+		if listed := countLines(output) - headerLines; listed != c.queued {
+			return fmt.Errorf("%d of %d jobs are listed", listed, c.queued)
+		}
+		return nil
+	})
 }
 
 // fillQueue submits held jobs until the queue has the given length.

@@ -6,7 +6,7 @@
 //
 // Invariants:
 //   - Only one cluster runs at a time, and every round starts fresh clusters.
-//   - Both clusters get the same command lines from the same code. Only the API clients differ.
+//   - Both clusters get the same command lines from the same code. Only the API clients and the row of `muster jobs` differ.
 //   - A figure counts only after its work was verified: the output, or the jobs in the queue.
 //   - Slurm uses a private directory, munge key and ports. A Slurm that is configured on the machine is never contacted.
 //   - No process or file is left behind, also after an error or an interrupt.

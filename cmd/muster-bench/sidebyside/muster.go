@@ -65,13 +65,13 @@ func (m muster) start(ctx context.Context, dir string) (_ *cluster, err error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{env: neutralEnvironment(), dir: dir, stop: stop, commands: map[string]string{}}
+	c := &cluster{env: neutralEnvironment(), dir: dir, stop: stop, commands: map[string]string{}, ownListing: "muster jobs"}
 	for _, variable := range variables {
 		switch variable.Name {
 		case client.SocketVariable:
 			c.api = musterAPI{socket: variable.Value}
 		case "PATH":
-			for _, name := range commandNames {
+			for _, name := range append([]string{"muster"}, commandNames...) {
 				if c.commands[name] = slurmpeer.FindProgram(variable.Value, name); c.commands[name] == "" {
 					return nil, fmt.Errorf("%s is not in %s; run `make build`", name, variable.Value)
 				}

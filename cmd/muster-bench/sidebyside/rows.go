@@ -69,17 +69,21 @@ const apiRowName = "api"
 func allRows(s sizes) []row {
 	shortQueue := s.sbatchRuns + s.loopJobs
 	return []row{
-		{name: "srun", work: "srun -N4 -n4 hostname", unit: milliseconds, requiredRatio: 1.5, measure: s.timeSrun},
-		{name: "sinfo", work: "sinfo", unit: milliseconds, requiredRatio: 1, measure: s.timeSinfo},
-		{name: "short-jobs", work: "short jobs, end to end", unit: perSecond, requiredRatio: 3, measure: s.rateShortJobs},
-		{name: "sbatch", work: "sbatch", unit: milliseconds, requiredRatio: 0.8, measure: s.timeSbatch},
+		{name: "srun", work: "srun -N4 -n4 hostname", unit: milliseconds, requiredRatio: 2, measure: s.timeSrun},
+		{name: "sinfo", work: "sinfo", unit: milliseconds, requiredRatio: 1.3, measure: s.timeSinfo},
+		{name: "short-jobs", work: "short jobs, end to end", unit: perSecond, requiredRatio: 5, measure: s.rateShortJobs},
+		{name: "sbatch", work: "sbatch", unit: milliseconds, requiredRatio: 1, measure: s.timeSbatch},
 		{
 			name: "sbatch-loops", work: fmt.Sprintf("%d loops of sbatch", sbatchLoops), unit: perSecond,
-			requiredRatio: 0.7, measure: s.rateSbatchLoops,
+			requiredRatio: 1, measure: s.rateSbatchLoops,
 		},
 		{
 			name: "squeue", work: fmt.Sprintf("squeue, %d jobs", shortQueue), unit: milliseconds,
-			requiredRatio: 2, queuedJobs: shortQueue, measure: timeSqueue(s.squeueRuns),
+			requiredRatio: 3, queuedJobs: shortQueue, measure: timeSqueue(s.squeueRuns),
+		},
+		{
+			name: "muster-jobs", work: "muster jobs, or squeue", unit: milliseconds,
+			requiredRatio: 1, queuedJobs: shortQueue, measure: s.timeOwnListing,
 		},
 		{
 			name: apiRowName, work: "API submissions", unit: perSecond,
@@ -215,15 +219,11 @@ func checkJobID(output string) error {
 }
 
 func timeSqueue(runs int) func(context.Context, *cluster) ([]float64, error) {
-	return func(ctx context.Context, c *cluster) ([]float64, error) {
-		return c.timeCommand(ctx, "squeue", runs, func(output string) error {
-			const headerLines = 1
-			if listed := countLines(output) - headerLines; listed != c.queued {
-				return fmt.Errorf("%d of %d jobs are listed", listed, c.queued)
-			}
-			return nil
-		})
-	}
+	return func(ctx context.Context, c *cluster) ([]float64, error) { return c.timeListing(ctx, "squeue", runs) }
+}
+
+func (s sizes) timeOwnListing(ctx context.Context, c *cluster) ([]float64, error) {
+	return c.timeListing(ctx, c.ownListing, s.squeueRuns)
 }
 
 func (s sizes) rateAPI(ctx context.Context, c *cluster) ([]float64, error) {

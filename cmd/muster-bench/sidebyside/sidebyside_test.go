@@ -17,7 +17,7 @@ func TestARatioAboveOneMeansThatMusterIsBetter(t *testing.T) {
 		ratio         float64
 		met           bool
 	}{
-		{"squeue", []float64{80, 500, 70}, []float64{40, 30, 50}, 2, true},
+		{"squeue", []float64{80, 500, 70}, []float64{20, 10, 50}, 4, true},
 		{"sinfo", []float64{10}, []float64{15, 25}, 0.5, false},
 		{"short-jobs", []float64{40}, []float64{100}, 2.5, false},
 		{"api", []float64{800}, []float64{4000}, 5, true},
@@ -54,7 +54,7 @@ func TestWorkThatWasNotDoneIsAnError(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, row := range allRows(quickSizes) {
-		c := &cluster{commands: commands, dir: dir, queued: row.queuedJobs}
+		c := &cluster{commands: commands, ownListing: "squeue", dir: dir, queued: row.queuedJobs}
 		c.api = slurmAPI{cluster: c, submitter: submitter}
 		if values, err := row.measure(t.Context(), c); err == nil {
 			t.Errorf("%s: got %v, want an error", row.name, values)

@@ -26,7 +26,7 @@ func (s *slurm) start(ctx context.Context, dir string) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{commands: s.programs, env: peer.Env, dir: dir, stop: peer.Stop}
+	c := &cluster{commands: s.programs, ownListing: "squeue", env: peer.Env, dir: dir, stop: peer.Stop}
 	c.api = slurmAPI{cluster: c, submitter: s.submitter}
 	return c, nil
 }
