@@ -8,7 +8,7 @@ LDFLAGS := -s -w -X github.com/muster-hpc/muster/ops/version.Version=$(VERSION)
 PROFILE := ops/deploy/pgo/cpu.pgo
 ifeq ($(origin PGO),undefined)
 PGO := off
-install package image bench-slurm: PGO := $(PROFILE)
+install package image bench-slurm bench-growth: PGO := $(PROFILE)
 endif
 # Builds, tests, the lint and its tools share these flags, and with them every compiled package. The linker would discard the debug
 # data. The compiler gets a larger heap and yields to running tests; a GOGC in the environment would also reach the programs under test.
@@ -257,6 +257,10 @@ bench: build ## measure the figures of docs/benchmarks.md
 .PHONY: bench-slurm
 bench-slurm: build ## compare with Debian's Slurm on this machine (needs root); ARGS='--rounds 1 sinfo sbatch' selects
 	bin/muster bench slurm $(ARGS)
+
+.PHONY: bench-growth
+bench-growth: build ## every feature through every interface, at two sizes; ARGS='--seed 7 --slurm jobs nodes' selects
+	PYTHONPATH=$(CURDIR)/rpc/python bin/muster bench growth $(ARGS)
 
 .PHONY: bench-recovery
 bench-recovery: build ## time from a failure to the next training step, beside torchrun and Slurm (needs root); CELLS='muster.*crash' selects

@@ -23,10 +23,31 @@ func run(ctx context.Context, encoded string) error {
 	if err := json.Unmarshal([]byte(encoded), &r); err != nil {
 		return fmt.Errorf("decode the request of `muster bench`: %w", err)
 	}
-	if r.Comparison != nil {
+	// Neither a closed pipe nor a closed terminal may end the program while a cluster runs.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
+	defer stop()
+	switch {
+	case r.Comparison != nil:
 		return compareWithSlurm(ctx, *r.Comparison, r.JSON)
+	case r.Growth != nil:
+		return measureGrowth(ctx, *r.Growth, r.JSON)
 	}
 	return runBenchmarks(ctx, r.Benchmarks, r.JSON)
+}
+
+func measureGrowth(ctx context.Context, growth request.Growth, asJSON bool) error {
+	report, err := bench.RunGrowth(ctx, growth, printProgress)
+	if report != nil {
+		err = errors.Join(err, printReport(report, asJSON))
+	}
+	if err != nil {
+		return err
+	}
+	if missed := report.Missed(); len(missed) > 0 {
+		return fmt.Errorf("targets missed: %s", strings.Join(missed, ", "))
+	}
+	return nil
 }
 
 func runBenchmarks(ctx context.Context, benchmarks request.Benchmarks, asJSON bool) error {
@@ -50,10 +71,6 @@ func runBenchmarks(ctx context.Context, benchmarks request.Benchmarks, asJSON bo
 }
 
 func compareWithSlurm(ctx context.Context, comparison request.Comparison, asJSON bool) error {
-	// Neither a closed pipe nor a closed terminal may end the program while a cluster runs.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
-	defer stop()
 	report, err := sidebyside.Run(ctx, sidebyside.Options{Comparison: comparison, Progress: printProgress})
 	if err != nil {
 		return err

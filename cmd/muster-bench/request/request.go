@@ -7,9 +7,10 @@ const Command = "run"
 type Request struct {
 	// JSON prints the report as JSON instead of text.
 	JSON bool
-	// Benchmarks are run unless Comparison is set.
+	// Benchmarks are run unless Comparison or Growth is set.
 	Benchmarks Benchmarks
 	Comparison *Comparison
+	Growth     *Growth
 }
 
 // Benchmarks has the arguments and flags of `muster bench`.
@@ -64,4 +65,20 @@ type Comparison struct {
 	Bin string
 	// SlurmPath lists the directories of Slurm's and munge's programs, like PATH.
 	SlurmPath string
+}
+
+// Growth has the arguments and flags of `muster bench growth`.
+type Growth struct {
+	// Cases are the names of the cases to measure; empty means all.
+	Cases []string
+	// Seed decides the inputs.
+	Seed uint16
+	// Scale, above 0 and at most 1, multiplies the size of every case.
+	Scale float64
+	// Repeat is how often each case runs at each size.
+	Repeat int
+	// Slurm measures Slurm too.
+	Slurm bool
+	// Bin and SlurmPath are as in Comparison.
+	Bin, SlurmPath string
 }

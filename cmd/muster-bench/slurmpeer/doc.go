@@ -1,4 +1,4 @@
-// Package slurmpeer runs a real Slurm cluster on one machine, to compare Muster with it. `muster bench slurm` and the tests
+// Package slurmpeer runs a real Slurm cluster on one machine, to compare Muster with it. The benchmarks and the tests
 // in e2e/slurm/differential use it.
 //
 // Invariants:

@@ -16,8 +16,8 @@ import (
 	"github.com/muster-hpc/muster/e2e/harness/cluster"
 )
 
-// newComparison returns the command, with a temporary directory that must be empty and unused when the test ends.
-func newComparison(t *testing.T, args ...string) *exec.Cmd {
+// newBenchmark returns `muster bench`, with a temporary directory that must be empty and unused when the test ends.
+func newBenchmark(t *testing.T, args ...string) *exec.Cmd {
 	// Not t.TempDir: its names are too long for Unix sockets.
 	dir, err := os.MkdirTemp("", "sbs")
 	if err != nil {
@@ -38,7 +38,7 @@ func newComparison(t *testing.T, args ...string) *exec.Cmd {
 	if path := os.Getenv("MUSTER_TEST_SLURM_PATH"); path != "" {
 		args = append(args, "--slurm-path", path)
 	}
-	command := exec.Command(filepath.Join(cluster.Bin(t), "muster"), append([]string{"bench", "slurm"}, args...)...)
+	command := exec.Command(filepath.Join(cluster.Bin(t), "muster"), append([]string{"bench"}, args...)...)
 	command.Env = append(os.Environ(), "TMPDIR="+dir)
 	return command
 }
@@ -50,7 +50,7 @@ func skipIfSomethingIsMissing(t *testing.T, stderr string) {
 }
 
 func TestAQuickComparisonDoesEveryWorkOnBothClusters(t *testing.T) {
-	command := newComparison(t, "--quick", "--json")
+	command := newBenchmark(t, "slurm", "--quick", "--json")
 	var stderr bytes.Buffer
 	command.Stderr = &stderr
 	stdout, err := command.Output()
@@ -75,7 +75,7 @@ func TestAQuickComparisonDoesEveryWorkOnBothClusters(t *testing.T) {
 			t.Errorf("a figure is missing: %+v", row)
 		}
 	}
-	want := []string{"srun", "sinfo", "short-jobs", "sbatch", "sbatch-loops", "squeue", "api", "squeue-long"}
+	want := []string{"srun", "sinfo", "short-jobs", "sbatch", "sbatch-loops", "squeue", "muster-jobs", "api", "squeue-long"}
 	if !slices.Equal(names, want) || report.SlurmVersion == "" {
 		t.Errorf("got rows %v of Slurm %q, want %v", names, report.SlurmVersion, want)
 	}
@@ -84,7 +84,7 @@ func TestAQuickComparisonDoesEveryWorkOnBothClusters(t *testing.T) {
 func TestAnInterruptedComparisonLeavesNothingBehind(t *testing.T) {
 	for _, contender := range []string{"Slurm", "Muster"} {
 		t.Run(contender, func(t *testing.T) {
-			command := newComparison(t, "--quick", "--rounds", "2", "sinfo", "sbatch-loops")
+			command := newBenchmark(t, "slurm", "--quick", "--rounds", "2", "sinfo", "sbatch-loops")
 			pipe, err := command.StderrPipe()
 			if err != nil {
 				t.Fatal(err)

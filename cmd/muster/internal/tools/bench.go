@@ -90,8 +90,47 @@ func BenchCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&o.Bytes, "bytes", "100M", "`size` of each task's output (output) or of the large image (container), where M means MiB")
 	c.Flags().StringVar(&o.Screenshots, "screenshots", "", "existing `directory` for a PNG of each page (console)")
 	c.Flags().StringVar(&o.Bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")
-	c.AddCommand(benchSlurmCommand(a))
+	c.AddCommand(benchGrowthCommand(a), benchSlurmCommand(a))
 	return c
+}
+
+const benchGrowthHelp = `Time each feature through each interface, at a usual size and at ten times that. Each case starts a fresh cluster of one
+controller and 4 nodes for each size. Needs bash, curl, jq, GNU time, and python3 with muster_client.
+Without arguments, all cases are measured, which takes about five minutes:
+
+  jobs, long-queue, blocked-jobs, submissions, nodes, elements, waiters, dependencies, singleton, short-jobs, history,
+  outputs, logs, steps, reservations, accounts, partitions, checkpoints, saves
+
+The targets of a cell are: at most 13 times the time and memory at the large size, under 200 MiB in the client, under
+250 ms for an unrelated sbatch, and no lost lease.
+
+With --json: {"seed", "scale", "rows": [{"case", "cell", "via", "size", "muster", "slurm", "time_ratio", "memory_ratio",
+"exception", "missed"}]}. "muster" and "slurm" have for each size {"wall_ms", "client_cpu_ms", "client_mib",
+"controller_cpu_ms", "controller_mib", "sbatch_ms", "lost_leases", "error"}. Exit code 1 if a cell fails or misses a target.`
+
+func benchGrowthCommand(a *cli.App) *cobra.Command {
+	var options request.Growth
+	command := &cobra.Command{
+		Use: "growth [CASE…]", Short: "Measure how each feature's cost grows with its input", Long: benchGrowthHelp,
+		RunE: func(_ *cobra.Command, args []string) error {
+			options.Cases = args
+			return execBench(request.Request{JSON: a.JSON, Growth: &options})
+		},
+	}
+	flags := command.Flags()
+	flags.Uint16Var(&options.Seed, "seed", 1, "`number` from which the inputs are drawn, up to 65535")
+	flags.Float64Var(&options.Scale, "scale", 1, "`factor` of at most 1 for the size of every case")
+	flags.IntVar(&options.Repeat, "repeat", 1, "number of `runs` of each case; the one with the median time is reported")
+	flags.BoolVar(&options.Slurm, "slurm", false, "measure Slurm too; needs root and Debian's slurm-wlm and munge")
+	addProgramFlags(command, &options.Bin, &options.SlurmPath)
+	return command
+}
+
+// addProgramFlags adds the flags that say where Muster's and Slurm's programs are.
+func addProgramFlags(command *cobra.Command, bin, slurmPath *string) {
+	flags := command.Flags()
+	flags.StringVar(slurmPath, "slurm-path", defaultSlurmPath, "`directories` of Slurm's and munge's programs, separated by colons")
+	flags.StringVar(bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")
 }
 
 const benchSlurmHelp = `Run the same work on Slurm and on Muster, one cluster at a time, and print how many times better Muster is.
@@ -107,6 +146,7 @@ and show what replication costs; no ratio is required of them. Without arguments
   sbatch        sbatch of a held job, median of 50 runs
   sbatch-loops  2,000 held jobs from 8 loops of sbatch
   squeue        squeue with 2,050 held jobs, median of 9 runs
+  muster-jobs   muster jobs on that queue, against Slurm's squeue
   api           one held job per API call for 5 s: 8 threads on Slurm's C library, 512 callers on Muster's Go client
   squeue-long   squeue with 100,000 separate held jobs, median of 3 runs; only in the last round, because filling
                 Slurm's queue takes minutes
@@ -131,8 +171,7 @@ func benchSlurmCommand(a *cli.App) *cobra.Command {
 	flags := command.Flags()
 	flags.IntVar(&options.Rounds, "rounds", defaultRounds, "number of `rounds`, each on fresh clusters; the median is reported")
 	flags.BoolVar(&options.Quick, "quick", false, "do one round with little work, to check the setup")
-	flags.StringVar(&options.SlurmPath, "slurm-path", defaultSlurmPath, "`directories` of Slurm's and munge's programs, separated by colons")
-	flags.StringVar(&options.Bin, "bin", "", "`directory` of the Muster binaries (default: the directory of this program)")
+	addProgramFlags(command, &options.Bin, &options.SlurmPath)
 	return command
 }
 
