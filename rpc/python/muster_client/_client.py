@@ -133,13 +133,12 @@ class Client:
         check_items("job_ids", job_ids, int)
         if not job_ids:
             raise ValueError("name the jobs to watch")
-        for job_id in job_ids:
-            self.wait(job_id, timeout_s=0)  # It raises NotFound.
+        watched = set(job_ids)
         for jobs in self._watch_records(job_ids):
             arrays: dict[int, Job] = {}
             for job in jobs:
                 array_id = Message(job.record).child("status").read("arrayJobId", int)
-                if array_id in job_ids:
+                if array_id in watched:
                     arrays[array_id] = job
                 if job.id != array_id:
                     yield job
@@ -151,10 +150,12 @@ class Client:
 
     def _watch_records(self, job_ids: Sequence[int]) -> Iterator[list[Job]]:
         job_filter: JSON = {"jobIds": list(job_ids)}
-        revision: JSON = None
+        jobs, revision = self._list_jobs(job_filter)  # A list also has the jobs that were archived.
+        self._check_listed(job_ids, jobs)
+        yield jobs
         failover = Failover(self._transport)
         while True:
-            if revision is None:  # A list also has the jobs that were archived.
+            if revision is None:
                 jobs, revision = self._list_jobs(job_filter)
                 yield jobs
             try:
@@ -168,6 +169,12 @@ class Client:
                         revision = message.fields.get("revision", revision)
             except MusterError as error:
                 failover.recover(error)
+
+    def _check_listed(self, job_ids: Sequence[int], jobs: list[Job]) -> None:
+        listed = {job.id for job in jobs} | {Message(job.record).child("status").read("arrayJobId", int) for job in jobs}
+        for job_id in job_ids:
+            if job_id == 0 or job_id not in listed:
+                self.wait(job_id, timeout_s=0)  # It raises NotFound, with the cluster's reason.
 
     def _list_jobs(self, job_filter: JSON) -> tuple[list[Job], JSON]:
         """Returns the jobs, and the revision of the first page: no later change is missed from there."""

@@ -6,6 +6,7 @@ import time
 import unittest
 from collections.abc import Callable
 from pathlib import Path
+from unittest import mock
 
 from muster_client import Client, JobBlocked, JobFailed, JobId, MusterError, NotFound, TooLarge
 
@@ -172,6 +173,15 @@ class ClientTest(unittest.TestCase):
                 failed.add(job.array_index)
         self.assertEqual((job.state, job.array_index), ("FAILED", None))
         self.assertTrue(failed and failed < {0, 1, 2}, failed)
+
+    def test_watch_makes_no_call_for_each_job(self) -> None:
+        job_ids = [self.submit(str(number), "#SBATCH --hold") for number in range(3)]
+        with mock.patch.object(self.client._transport, "call", wraps=self.client._transport.call) as call:
+            self.assertEqual(next(self.client.watch(job_ids)).id, job_ids[0])
+        self.assertEqual(call.call_count, 1)
+        self.assertRaises(NotFound, next, self.client.watch([*job_ids, 999_999]))
+        for job_id in job_ids:
+            self.client.cancel(job_id)
 
     def test_arguments_of_a_wrong_type_are_refused_by_name(self) -> None:
         mistakes: dict[str, dict[str, object]] = {
