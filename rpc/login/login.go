@@ -165,7 +165,7 @@ func readFile() (Login, error) {
 	if info.Mode().Perm()&0o077 != 0 {
 		return Login{}, fmt.Errorf("other users have access to the token in %s (mode %04o, not 0600)", path, info.Mode().Perm())
 	}
-	content, err := os.ReadFile(path)
+	content, err := smallfile.Read(path, smallfile.MaxCredentialBytes)
 	if err != nil {
 		return Login{}, fmt.Errorf("read the login: %w", err)
 	}

@@ -15,7 +15,9 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/disaster"
 	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/directive"
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pki/enroll"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -197,7 +199,7 @@ func (c *coordinator) writePlan(ctx context.Context, spec *apiv1.JobSpec, config
 func readScriptText(spec *apiv1.JobSpec, sbatch []string) string {
 	var script []byte
 	if at := len(sbatch) - len(spec.GetArgs()) - 1; at >= 0 {
-		script, _ = os.ReadFile(sbatch[at]) // With --wrap there is no file.
+		script, _ = smallfile.Read(sbatch[at], directive.MaxBytes) // With --wrap there is no file.
 	}
 	return strings.Join(sbatch, "\n") + "\n" + string(script)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	"github.com/muster-hpc/muster/ops/host/smallfile"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -179,9 +180,12 @@ func findNotice(ctx context.Context, a *cli.App, job uint32, file string, wait b
 	}
 }
 
+// maxNoticeBytes is far more than a notice takes. The path comes from a variable, which may name any file.
+const maxNoticeBytes = 1 << 20
+
 // readNotice reads the file that the agent writes (package node/notice); nil if there is none yet.
 func readNotice(path string) (*apiv1.Notice, error) {
-	text, err := os.ReadFile(path)
+	text, err := smallfile.Read(path, maxNoticeBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
