@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -19,7 +20,7 @@ func Holds(p string, directories []string) bool {
 }
 
 // letter is what stands for something else in the pattern of a filename.
-var letter = regexp.MustCompile(`%\d*[a-zA-Z%]`)
+var letter = lazyregexp.New(`%\d*[a-zA-Z%]`)
 
 // IsDeclared tells whether a path is a directory that the job declared, or above one. Nodes fill in the patterns of its directories, some of them
 // differently for each attempt or node: what is not known here may be any name.

@@ -3,10 +3,10 @@ package checkpoint
 import (
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -17,7 +17,7 @@ type stepParts map[string]int
 type partRules struct{ hasStages, hasExports, hasRivals bool }
 
 // wholeStateName is a name that has no word for what it holds, such as ckpt_step400.pt, and so names no part.
-var wholeStateName = regexp.MustCompile(`(?i)^(ckpt|checkpoint|snapshot|global|steps?|iter(ation)?|epoch|pth?|tar|[^a-z])*$`)
+var wholeStateName = lazyregexp.New(`(?i)^(ckpt|checkpoint|snapshot|global|steps?|iter(ation)?|epoch|pth?|tar|[^a-z])*$`)
 
 // isWholeState reports whether a save needs no weights beside it. A file with nothing but the optimizer is not
 // weights only either, so the name must tell.

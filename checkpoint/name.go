@@ -4,33 +4,33 @@ import (
 	"cmp"
 	"math"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 var (
 	// quantity is a number in a path: its whole part, its fraction, and a k or M that ends a word.
-	quantity = regexp.MustCompile(`(\d+)(?:\.(\d+))?(?:([kKmM])(?:\b|_))?`)
+	quantity = lazyregexp.New(`(\d+)(?:\.(\d+))?(?:([kKmM])(?:\b|_))?`)
 	// epochLabel ends the text before the number of an epoch.
-	epochLabel = regexp.MustCompile(`(?i)(?:epoch|(?:^|[^a-z])ep)[-_=]?$`)
+	epochLabel = lazyregexp.New(`(?i)(?:epoch|(?:^|[^a-z])ep)[-_=]?$`)
 	// counterLabel is a word that says that the number after it counts training.
-	counterLabel = regexp.MustCompile(`(?i)(?:step|iter|iteration|epoch|update|(?:^|[^a-z])ep)s?[-_=]?\d`)
+	counterLabel = lazyregexp.New(`(?i)(?:step|iter|iteration|epoch|update|(?:^|[^a-z])ep)s?[-_=]?\d`)
 	// copyWord marks a checkpoint that is derived from another one, or that training begins with.
-	copyWord = regexp.MustCompile(`(?i)^(?:(?:best|export|backup|pretrained).*|ema|bak|copy|copies|init|initial)$`)
+	copyWord = lazyregexp.New(`(?i)^(?:(?:best|export|backup|pretrained).*|ema|bak|copy|copies|init|initial)$`)
 	// pathWord is a word of a path, also within camel case.
-	pathWord = regexp.MustCompile(`[A-Z]?[a-z]+|[A-Z]+`)
+	pathWord = lazyregexp.New(`[A-Z]?[a-z]+|[A-Z]+`)
 	// stepLabel is a word that says that the number after it is the step.
-	stepLabel = regexp.MustCompile(`(?i)(?:step|iter|iteration|update)s?[-_=]?\d`)
+	stepLabel = lazyregexp.New(`(?i)(?:step|iter|iteration|update)s?[-_=]?\d`)
 	// dateNumber is a date such as 20261226, perhaps followed by the time of day.
-	dateNumber = regexp.MustCompile(`^20[2-9]\d(?:0[1-9]|1[0-2])(?:0[1-9]|[12]\d|3[01])(?:\d\d){0,3}$`)
+	dateNumber = lazyregexp.New(`^20[2-9]\d(?:0[1-9]|1[0-2])(?:0[1-9]|[12]\d|3[01])(?:\d\d){0,3}$`)
 	// thousands is a step that goes on after a separator, as in step2_400. Ranks are rarely that high.
-	thousands = regexp.MustCompile(stepMark + `[_,][1-9]\d\d(?:\D|$)`)
+	thousands = lazyregexp.New(stepMark + `[_,][1-9]\d\d(?:\D|$)`)
 	// plainCounter is the name of a file that has no word for what its number counts.
-	plainCounter = regexp.MustCompile(`^(?:model[-_])?\d+\.pth?$`)
+	plainCounter = lazyregexp.New(`^(?:model[-_])?\d+\.pth?$`)
 )
 
 // progress is how far training had come at a save.

@@ -1,10 +1,10 @@
 package checkpoint
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
@@ -35,7 +35,7 @@ func IsFound(ledger []*apiv1.Checkpoint) bool {
 	return len(ledger) > 0 && ledger[0].GetFoundDirectory() != ""
 }
 
-var plainWord = regexp.MustCompile(`^[\w/.=%+-]+$`)
+var plainWord = lazyregexp.New(`^[\w/.=%+-]+$`)
 
 // DeclaringOptions returns the options that declare a job's found directories, quoted for a shell.
 func DeclaringOptions(ledger []*apiv1.Checkpoint) string {

@@ -3,10 +3,10 @@ package checkpoint
 import (
 	"cmp"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -34,19 +34,19 @@ func (p position) directory() string { return path.Dir(p.root) }
 
 var (
 	// stepNumber is a number that its label calls a step or an epoch.
-	stepNumber = regexp.MustCompile(`(?i)((?:^|[^a-z]|global)(?:step|iter|iteration|epoch|ep|ba|update)[-_=]?)(\d+)`)
+	stepNumber = lazyregexp.New(`(?i)((?:^|[^a-z]|global)(?:step|iter|iteration|epoch|ep|ba|update)[-_=]?)(\d+)`)
 	// saveNumber is a number that counts saves. Beside a stepNumber it may number runs.
-	saveNumber = regexp.MustCompile(`(?i)((?:^|[^a-z])(?:checkpoint|ckpt|chkpt|snapshot)[-_=.]?)(\d+)`)
+	saveNumber = lazyregexp.New(`(?i)((?:^|[^a-z])(?:checkpoint|ckpt|chkpt|snapshot)[-_=.]?)(\d+)`)
 	// measurement is a value that frameworks put into a name beside the step.
-	measurement = regexp.MustCompile(`(?i)((?:^|[^a-z])(?:loss|acc|accuracy|ppl|perplexity|f1|wer|bleu|score|reward|consumed_samples|consumed_tokens)[-_=]*)(\d+(?:\.\d+)?(?:e-?\d+)?)`)
+	measurement = lazyregexp.New(`(?i)((?:^|[^a-z])(?:loss|acc|accuracy|ppl|perplexity|f1|wer|bleu|score|reward|consumed_samples|consumed_tokens)[-_=]*)(\d+(?:\.\d+)?(?:e-?\d+)?)`)
 	// runLabel ends the text before a number that tells runs, ranks or hyperparameters apart.
-	runLabel = regexp.MustCompile(`(?i)(^|[^a-z])(run|seed|fold|trial|task|job|exp|experiment|array|element|index|idx|id|version|v|rank|worker|agent|` +
+	runLabel = lazyregexp.New(`(?i)(^|[^a-z])(run|seed|fold|trial|task|job|exp|experiment|array|element|index|idx|id|version|v|rank|worker|agent|` +
 		`replica|shard|part|stage|layer|lr|bs|sweep|config|cfg|split|member|client|expert|player|env)[-_=]?$`)
 	// partName is the name of one part of a training state.
-	partName = regexp.MustCompile(`(?i)model|optim|actor|critic|policy|value|ema|weights|params|sched|loader|state|generator|discriminator|student|teacher`)
+	partName = lazyregexp.New(`(?i)model|optim|actor|critic|policy|value|ema|weights|params|sched|loader|state|generator|discriminator|student|teacher`)
 	// resultName is the name of a checkpoint that a run has only one of.
-	resultName = regexp.MustCompile(`(?i)last|latest|best|final`)
-	digits     = regexp.MustCompile(`\d+`)
+	resultName = lazyregexp.New(`(?i)last|latest|best|final`)
+	digits     = lazyregexp.New(`\d+`)
 )
 
 var (
@@ -153,7 +153,7 @@ var findStep = memoize(func(q stepQuery) stepAnswer {
 // maskStep replaces the step in one name of a path. known is the entry's step, 0 if it has none. In the entry's own name any labelled step
 // counts, because its contents may count steps where its name counts epochs. In a directory above, the number must agree with a known step.
 func maskStep(name string, known uint64, own bool) (masked string, step uint64, ok bool) {
-	for _, label := range []*regexp.Regexp{stepNumber, saveNumber} {
+	for _, label := range []*lazyregexp.Regexp{stepNumber, saveNumber} {
 		all := label.FindAllStringSubmatch(name, -1)
 		if all == nil {
 			continue
@@ -183,7 +183,7 @@ func maskStep(name string, known uint64, own bool) (masked string, step uint64, 
 }
 
 // numberWithUnit is a number, and the letters that follow it.
-var numberWithUnit = regexp.MustCompile(`(?i)\d+(?:\.\d+)?(?:e-?\d+)?([a-z]*)`)
+var numberWithUnit = lazyregexp.New(`(?i)\d+(?:\.\d+)?(?:e-?\d+)?([a-z]*)`)
 
 // hasBareNumber reports whether a name has, beside its supposed step, a number that no word explains. Then either may be the step:
 // ckpt_4_1000.pt is seed 4 at step 1000 as likely as step 4.
@@ -248,7 +248,7 @@ var runOfDirectory = memoize(func(directory string) string {
 })
 
 // runDirectory ends the text before the number of a run's directory.
-var runDirectory = regexp.MustCompile(`(?i)(/|(^|[^a-z])(run|seed|fold|trial|task|job|exp|experiment|array|element|version|out|output)[-_=]?)$`)
+var runDirectory = lazyregexp.New(`(?i)(/|(^|[^a-z])(run|seed|fold|trial|task|job|exp|experiment|array|element|version|out|output)[-_=]?)$`)
 
 func numbersRuns(before string) bool { return runDirectory.MatchString(before) }
 

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -11,8 +12,10 @@ import (
 
 // messageFields maps every message that can be in the log or in a snapshot to its fields that hold messages or enums, so that
 // the search for what this program does not know visits nothing else.
-var messageFields = collectFields(make(map[protoreflect.FullName][]protoreflect.FieldDescriptor),
-	(&logv1.Batch{}).ProtoReflect().Descriptor(), (&logv1.Record{}).ProtoReflect().Descriptor())
+var messageFields = sync.OnceValue(func() map[protoreflect.FullName][]protoreflect.FieldDescriptor {
+	return collectFields(make(map[protoreflect.FullName][]protoreflect.FieldDescriptor),
+		(&logv1.Batch{}).ProtoReflect().Descriptor(), (&logv1.Record{}).ProtoReflect().Descriptor())
+})
 
 func collectFields(found map[protoreflect.FullName][]protoreflect.FieldDescriptor, messages ...protoreflect.MessageDescriptor) map[protoreflect.FullName][]protoreflect.FieldDescriptor {
 	for _, d := range messages {
@@ -48,7 +51,7 @@ func cleanMessage(m protoreflect.Message) error {
 	if unknown := m.GetUnknown(); len(unknown) > 0 {
 		return fmt.Errorf("%s has a field that this program does not know (%d bytes)", d.FullName(), len(unknown))
 	}
-	for _, f := range messageFields[d.FullName()] {
+	for _, f := range messageFields()[d.FullName()] {
 		if !m.Has(f) {
 			continue
 		}

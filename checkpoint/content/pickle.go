@@ -4,12 +4,13 @@ import (
 	"errors"
 	"io"
 	"math"
-	"regexp"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // Shard is the name of a shard of PyTorch's distributed checkpoint.
-var Shard = regexp.MustCompile(`^__\d+_\d+\.distcp$`)
+var Shard = lazyregexp.New(`^__\d+_\d+\.distcp$`)
 
 // ReadItems reads the .metadata of PyTorch's distributed checkpoint and tells which shards it speaks of, each at least once, with a number of bytes
 // that the shard has at least (0 where it does not say). The file is a pickle. Its instructions are read in order, and none is carried

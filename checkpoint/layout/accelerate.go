@@ -3,16 +3,17 @@ package layout
 import (
 	"bytes"
 	"fmt"
-	"regexp"
 	"strconv"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 var (
 	// acceleratePart is the file of one object that the training code prepared or registered: its kind, and its number.
 	// Accelerate loads one for each object and records nowhere how many there were.
-	acceleratePart = regexp.MustCompile(`^(?:pytorch_)?(model|model_fsdp|optimizer|scheduler|sampler|scaler|custom_checkpoint)(?:_(\d+))?\.(?:safetensors|bin|pt|pkl)$`)
-	schedulerState = regexp.MustCompile(`^(scheduler.*|custom_checkpoint_\d+\.pkl)$`)
-	optimizerFile  = regexp.MustCompile(`^optimizer(_\d+)?\.bin$`)
+	acceleratePart = lazyregexp.New(`^(?:pytorch_)?(model|model_fsdp|optimizer|scheduler|sampler|scaler|custom_checkpoint)(?:_(\d+))?\.(?:safetensors|bin|pt|pkl)$`)
+	schedulerState = lazyregexp.New(`^(scheduler.*|custom_checkpoint_\d+\.pkl)$`)
+	optimizerFile  = lazyregexp.New(`^optimizer(_\d+)?\.bin$`)
 )
 
 // accelerate judges what Accelerator.save_state wrote. It has no marker: each rank writes the state of its random number

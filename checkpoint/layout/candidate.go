@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/content"
 	"github.com/muster-hpc/muster/checkpoint/internal/tensors"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -170,7 +170,7 @@ func (c *candidate) mayBeEmpty(name string) bool {
 }
 
 // temporary are names that a save gives up when it has ended: Orbax, Hugging Face Trainer, NeMo AutoModel.
-var temporary = regexp.MustCompile(`\.orbax-checkpoint-tmp|^tmp-checkpoint-|\.reserving-[0-9a-f]+$`)
+var temporary = lazyregexp.New(`\.orbax-checkpoint-tmp|^tmp-checkpoint-|\.reserving-[0-9a-f]+$`)
 
 // unfinished returns the mark that says that a save has not ended: a file in the checkpoint, or one beside it.
 func (c *candidate) unfinished() string {
@@ -274,7 +274,7 @@ func (c *candidate) find(name string) *file {
 }
 
 // matching returns the files below a prefix ("" or "sub/") whose remaining path matches.
-func (c *candidate) matching(prefix string, re *regexp.Regexp) (files []file) {
+func (c *candidate) matching(prefix string, re *lazyregexp.Regexp) (files []file) {
 	for _, f := range c.files {
 		if rest, ok := strings.CutPrefix(f.path, prefix); ok && re.MatchString(rest) {
 			files = append(files, f)
@@ -320,7 +320,7 @@ func (c *candidate) parseFile(f file, v any) *doubt {
 }
 
 // marker are files whose contents are part of the manifest.
-var marker = regexp.MustCompile(`(^|/)((__\d+)?\.metadata|metadata\.json|trainer_state\.json|[^/]*\.index\.json|_CHECKPOINT_METADATA|_METADATA|manifest\.ocdbt)$`)
+var marker = lazyregexp.New(`(^|/)((__\d+)?\.metadata|metadata\.json|trainer_state\.json|[^/]*\.index\.json|_CHECKPOINT_METADATA|_METADATA|manifest\.ocdbt)$`)
 
 // maxHashed is how much of a marker goes into the manifest. Any change of a marker shows there or in its size.
 const maxHashed = 1 << 20

@@ -5,20 +5,20 @@ import (
 	"io"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint/content"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 var (
-	rankMetadata      = regexp.MustCompile(`^__(\d+)\.metadata$`)
-	temporaryMetadata = regexp.MustCompile(`^(__\d+)?\.metadata\.tmp$`)
+	rankMetadata      = lazyregexp.New(`^__(\d+)\.metadata$`)
+	temporaryMetadata = lazyregexp.New(`^(__\d+)?\.metadata\.tmp$`)
 	// savedBeside are files that training code saves beside the shards, such as the state of a data loader.
-	savedBeside = regexp.MustCompile(`\.(pt|safetensors)$`)
+	savedBeside = lazyregexp.New(`\.(pt|safetensors)$`)
 )
 
 // plainDistributed judges a directory that is one distributed checkpoint, with what the training code saved beside the shards.

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -19,7 +19,7 @@ const describedFormat = apiv1.CheckpointFormat_CHECKPOINT_FORMAT_DESCRIBED
 var described = &layout{format: describedFormat, judge: (*candidate).judgeDescribed}
 
 // selfEnding are the files whose format is public, and shows whether they are cut off.
-var selfEnding = regexp.MustCompile(`\.(pt|pth|safetensors)$`)
+var selfEnding = lazyregexp.New(`\.(pt|pth|safetensors)$`)
 
 // followsPattern reports whether the description applies. An entry that was recorded with another format keeps that format.
 func (l *look) followsPattern() bool {

@@ -7,9 +7,10 @@ import (
 	"io"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // errTooMany ends a look at more files than there should be.
@@ -101,7 +102,7 @@ func (d *dir) has(name string) bool {
 }
 
 // any tells whether the directory has an entry whose name matches.
-func (d *dir) any(re *regexp.Regexp) bool {
+func (d *dir) any(re *lazyregexp.Regexp) bool {
 	return slices.ContainsFunc(d.entries, func(e entry) bool { return re.MatchString(e.name) })
 }
 

@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint/content"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // titan judges a checkpoint of torchtitan: distributed, or in the end an export as safetensors.
@@ -72,7 +72,7 @@ func (c *candidate) metadataHas(prefix, word string) bool {
 // megatronFormat judges an iteration's directory in whichever of Megatron-LM's formats it has. Directories of ranks may lie
 // beside the distributed formats, with the state of data loaders.
 func (c *candidate) megatronFormat() *doubt {
-	ranks := c.matching("", regexp.MustCompile(`^mp_rank_`))
+	ranks := c.matching("", lazyregexp.New(`^mp_rank_`))
 	hasShards := c.find(".metadata") != nil || len(c.matching("", shardFile)) > 0
 	switch {
 	case c.find("metadata.json") != nil || c.find("common.pt") != nil || c.metadataHas("", shardedObject):
@@ -88,7 +88,7 @@ func (c *candidate) megatronFormat() *doubt {
 const tracker = "latest_checkpointed_iteration.txt"
 
 // rankDir is the directory of one model-parallel rank: tensor, pipeline, expert.
-var rankDir = regexp.MustCompile(`^mp_rank_(\d+)(?:_(\d+))?(?:_(\d+))?$`)
+var rankDir = lazyregexp.New(`^mp_rank_(\d+)(?:_(\d+))?(?:_(\d+))?$`)
 
 func (c *candidate) megatron() *doubt {
 	if c.name == "release" {
@@ -197,7 +197,7 @@ func modelParallelRanks(arguments []byte) int {
 // nemo judges a checkpoint of NeMo 2: weights in Megatron-Core's format, and the context to build the model. Its own mark, a file beside it, is
 // dealt with before.
 func (c *candidate) nemo() *doubt {
-	if len(c.matching("weights/", regexp.MustCompile(`.`))) == 0 {
+	if len(c.matching("weights/", lazyregexp.New(`.`))) == 0 {
 		return torn("weights/ is missing")
 	}
 	if c.find("weights/metadata.json") == nil && c.find("weights/common.pt") == nil && !c.metadataHas("weights/", shardedObject) {
@@ -214,7 +214,7 @@ func (c *candidate) automodel() *doubt {
 	if d := c.checkNotTorn(c.matching("", savedBeside)); d != nil {
 		return d
 	}
-	weights := regexp.MustCompile(`^[^/]*\.safetensors$`)
+	weights := lazyregexp.New(`^[^/]*\.safetensors$`)
 	if len(c.matching("model/", weights)) == 0 {
 		return c.distributed("model/")
 	}
@@ -250,11 +250,11 @@ func (c *candidate) checkLatest() *doubt {
 }
 
 var (
-	optimizerPart = regexp.MustCompile(`^(?:bf16_|fp16_)?zero_pp_rank_(\d+)_mp_rank_(\d+)(?:_\d+)?_optim_states\.pt$`)
+	optimizerPart = lazyregexp.New(`^(?:bf16_|fp16_)?zero_pp_rank_(\d+)_mp_rank_(\d+)(?:_\d+)?_optim_states\.pt$`)
 	// layerPart is a file of a pipeline stage or of an expert. Nothing but the training code knows how many there are.
-	layerPart           = regexp.MustCompile(`^(layer_|expp_rank_).*_states\.pt$`)
-	expertOptimizerPart = regexp.MustCompile(`^expp_rank_\d+_mp_rank_\d+_optim_states\.pt$`)
-	modelPart           = regexp.MustCompile(`^(?:zero_pp_rank_(\d+)_)?mp_rank_(\d+)(?:_\d+)?_model_states\.pt$`)
+	layerPart           = lazyregexp.New(`^(layer_|expp_rank_).*_states\.pt$`)
+	expertOptimizerPart = lazyregexp.New(`^expp_rank_\d+_mp_rank_\d+_optim_states\.pt$`)
+	modelPart           = lazyregexp.New(`^(?:zero_pp_rank_(\d+)_)?mp_rank_(\d+)(?:_\d+)?_model_states\.pt$`)
 )
 
 // partitions judges DeepSpeed's files below a prefix: the state of each model-parallel rank, and with ZeRO a part of the optimizer for each
@@ -305,7 +305,7 @@ func (c *candidate) partitions(prefix string) *doubt {
 			prefix, model, len(states.there), max(states.data, 1)*shards)
 	}
 	// Opening the files of all ranks is slow, so it comes after what their names tell.
-	if d := c.allWhole(c.matching(prefix, regexp.MustCompile(`\.pt$`))); d != nil {
+	if d := c.allWhole(c.matching(prefix, lazyregexp.New(`\.pt$`))); d != nil {
 		return d
 	}
 	return c.checkAgainstPrevious(prefix, layerPart)
@@ -340,7 +340,7 @@ type grid struct {
 }
 
 // gridOf reads the ranks from the names of parts: the first group of the expression is the data-parallel one, if there is any.
-func gridOf(prefix string, files []file, re *regexp.Regexp) grid {
+func gridOf(prefix string, files []file, re *lazyregexp.Regexp) grid {
 	g := grid{there: map[[2]int]bool{}}
 	for _, f := range files {
 		m := re.FindStringSubmatch(strings.TrimPrefix(f.path, prefix))

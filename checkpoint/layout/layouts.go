@@ -1,11 +1,11 @@
 package layout
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint/content"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -30,7 +30,7 @@ type layout struct {
 	is func(*dir) bool
 	// files match what belongs to it, by the path in the checkpoint; nil means everything. What others put beside it (results of an
 	// evaluation, logs) may come and go.
-	files *regexp.Regexp
+	files *lazyregexp.Regexp
 	// judge finds out whether it is complete. Marks of unfinished saves and empty files are dealt with before.
 	judge func(*candidate) *doubt
 }
@@ -45,25 +45,25 @@ var declared = &layout{
 
 // Names of checkpoints' directories.
 var (
-	titanName      = regexp.MustCompile(`step-(\d+)`)
-	megatronName   = regexp.MustCompile(`^(iter_\d{7,}|release)$`)
-	hfName         = regexp.MustCompile(`^checkpoint-(\d+)$`)
-	accelerateName = regexp.MustCompile(`^checkpoint_\d+$`)
-	automodelName  = regexp.MustCompile(`^epoch_\d+_step_\d+$`)
-	deepspeedName  = regexp.MustCompile(`^global_step\d+$`)
-	orbaxName      = regexp.MustCompile(`^(?:[A-Za-z]\w*_)?\d+$`)
-	savedName      = regexp.MustCompile(`(?i)(^|[^a-z])(step|iter|epoch|ckpt|checkpoint|snapshot)[a-z]*[-_=]?\d+`)
+	titanName      = lazyregexp.New(`step-(\d+)`)
+	megatronName   = lazyregexp.New(`^(iter_\d{7,}|release)$`)
+	hfName         = lazyregexp.New(`^checkpoint-(\d+)$`)
+	accelerateName = lazyregexp.New(`^checkpoint_\d+$`)
+	automodelName  = lazyregexp.New(`^epoch_\d+_step_\d+$`)
+	deepspeedName  = lazyregexp.New(`^global_step\d+$`)
+	orbaxName      = lazyregexp.New(`^(?:[A-Za-z]\w*_)?\d+$`)
+	savedName      = lazyregexp.New(`(?i)(^|[^a-z])(step|iter|epoch|ckpt|checkpoint|snapshot)[a-z]*[-_=]?\d+`)
 )
 
 // Names of files.
 var (
 	shardFile       = content.Shard
-	deepspeedFile   = regexp.MustCompile(`_states\.pt$|^layer_.*\.pt$`)
-	randomFile      = regexp.MustCompile(`^random_states_(\d+)\.pkl$`)
-	dataFile        = regexp.MustCompile(`\.(pt|pth|bin|ckpt|safetensors|distcp|npz|msgpack)$`)
-	trainerFile     = regexp.MustCompile(`^(trainer_state\.json|optimizer.*|scheduler\.pt|scaler\.pt|rng_state.*\.pth|training_args\.bin|pytorch_model_fsdp.*|global_step\d+)$`)
-	distributedFile = regexp.MustCompile(`(^|/)((__\d+)?\.metadata(\.tmp)?|metadata\.json|__\d+_\d+\.distcp|[^/]*\.(pt|safetensors|index\.json))$`)
-	weightsFile     = regexp.MustCompile(`(^|/)[^/]*\.(safetensors|bin|index\.json)$`)
+	deepspeedFile   = lazyregexp.New(`_states\.pt$|^layer_.*\.pt$`)
+	randomFile      = lazyregexp.New(`^random_states_(\d+)\.pkl$`)
+	dataFile        = lazyregexp.New(`\.(pt|pth|bin|ckpt|safetensors|distcp|npz|msgpack)$`)
+	trainerFile     = lazyregexp.New(`^(trainer_state\.json|optimizer.*|scheduler\.pt|scaler\.pt|rng_state.*\.pth|training_args\.bin|pytorch_model_fsdp.*|global_step\d+)$`)
+	distributedFile = lazyregexp.New(`(^|/)((__\d+)?\.metadata(\.tmp)?|metadata\.json|__\d+_\d+\.distcp|[^/]*\.(pt|safetensors|index\.json))$`)
+	weightsFile     = lazyregexp.New(`(^|/)[^/]*\.(safetensors|bin|index\.json)$`)
 )
 
 // layouts of directories. The first that fits counts, so that those that others are built on come last.
@@ -74,17 +74,17 @@ var layouts = []*layout{
 	{format: megatron, is: isMegatron, files: distributedFile, judge: (*candidate).megatron},
 	{
 		format: hfTrainer, is: isTrainer, judge: (*candidate).trainer,
-		files: regexp.MustCompile(`(^|/)((__\d+)?\.metadata(\.tmp)?|trainer_state\.json|latest|[^/]*\.(distcp|pt|pth|bin|safetensors|index\.json))$`),
+		files: lazyregexp.New(`(^|/)((__\d+)?\.metadata(\.tmp)?|trainer_state\.json|latest|[^/]*\.(distcp|pt|pth|bin|safetensors|index\.json))$`),
 	},
 	{
 		format: accelerate, is: isAccelerate, judge: (*candidate).accelerate,
-		files: regexp.MustCompile(`(^|/)((__\d+)?\.metadata(\.tmp)?|latest|[^/]*\.(distcp|pt|bin|pkl|safetensors|index\.json))$`),
+		files: lazyregexp.New(`(^|/)((__\d+)?\.metadata(\.tmp)?|latest|[^/]*\.(distcp|pt|bin|pkl|safetensors|index\.json))$`),
 	},
 	{
 		format: lightning, is: isLightning, judge: (*candidate).lightning,
-		files: regexp.MustCompile(`(^|/)((__\d+)?\.metadata(\.tmp)?|latest|[^/]*\.(distcp|pt))$`),
+		files: lazyregexp.New(`(^|/)((__\d+)?\.metadata(\.tmp)?|latest|[^/]*\.(distcp|pt))$`),
 	},
-	{format: deepspeed, is: isDeepspeed, files: regexp.MustCompile(`\.pt$`), judge: (*candidate).tag},
+	{format: deepspeed, is: isDeepspeed, files: lazyregexp.New(`\.pt$`), judge: (*candidate).tag},
 	{format: torchtitan, is: isTitan, files: distributedFile, judge: (*candidate).titan},
 	{format: torchDCP, is: isDistributed, files: distributedFile, judge: (*candidate).plainDistributed},
 	{format: safetensors, is: isModel, files: weightsFile, judge: (*candidate).model},
@@ -165,7 +165,7 @@ func isDistributed(d *dir) bool {
 func isModel(d *dir) bool {
 	_, numbered := stepInName(d.name)
 	named := savedName.MatchString(d.name) || d.look.o.Format == safetensors && numbered
-	return named && d.any(regexp.MustCompile(`\.safetensors(\.index\.json)?$`)) && !d.any(regexp.MustCompile(`\.(pt|pth|bin|ckpt)$`))
+	return named && d.any(lazyregexp.New(`\.safetensors(\.index\.json)?$`)) && !d.any(lazyregexp.New(`\.(pt|pth|bin|ckpt)$`))
 }
 
 // isCustom tells whether a directory is a checkpoint by its name, in a layout of somebody's own.
@@ -187,7 +187,7 @@ func isCustom(d *dir) bool {
 }
 
 // firstFile is a file that a save writes before any data has its final name.
-var firstFile = regexp.MustCompile(`config\.json$|^README\.md$|^checkpoint-is-incomplete\.txt$|^\.tmp|\.(tmp|part)$`)
+var firstFile = lazyregexp.New(`config\.json$|^README\.md$|^checkpoint-is-incomplete\.txt$|^\.tmp|\.(tmp|part)$`)
 
 // isBegun tells whether a save was interrupted before it had any data. A program that picks its checkpoint by name still opens it.
 func isBegun(d *dir) bool {
@@ -206,7 +206,7 @@ func isBegun(d *dir) bool {
 	return before != nil && before.any(dataFile)
 }
 
-var plainNumber = regexp.MustCompile(`^\d+$`)
+var plainNumber = lazyregexp.New(`^\d+$`)
 
 // isNumberedState tells whether a directory that has only a number for a name holds the files of one step, such as model.pt and optim.pt. The
 // number may also be a run's: then the directory has subdirectories, or files that are checkpoints by themselves.

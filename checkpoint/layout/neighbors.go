@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // Some checkpoints do not record which files belong to them. The checkpoints that the same run saved before and after are
@@ -21,7 +22,7 @@ func (c *candidate) unconfirmed(format string, args ...any) *doubt {
 	return &doubt{verdict: unknown, reason: fmt.Sprintf(format, args...) + remedy, unconfirmed: true}
 }
 
-var numberInName = regexp.MustCompile(`\d+(\.\d+)?`)
+var numberInName = lazyregexp.New(`\d+(\.\d+)?`)
 
 // neighbors returns the names of the directories beside the candidate that are named like it and have the next lower and the
 // next higher step. A name is empty if there is no such directory.
@@ -76,7 +77,7 @@ func (c *candidate) listNeighbor(neighbor, prefix string) (names []string) {
 
 // checkAgainstPrevious doubts a checkpoint whose matching files below a prefix are only some of the previous checkpoint's. If it
 // has others instead, it was saved in another way, and the two cannot be compared.
-func (c *candidate) checkAgainstPrevious(prefix string, needed *regexp.Regexp) *doubt {
+func (c *candidate) checkAgainstPrevious(prefix string, needed *lazyregexp.Regexp) *doubt {
 	previous, _ := c.neighbors()
 	missing, shared := "", 0
 	for _, name := range c.listNeighbor(previous, prefix) {

@@ -7,11 +7,11 @@ import (
 	"io/fs"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint/content"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // Files of Orbax.
@@ -25,11 +25,11 @@ const (
 
 var (
 	// orbaxJSON are the JSON files that a restore reads besides _METADATA and the items.
-	orbaxJSON = regexp.MustCompile(`(^|/)(_sharding|_strings\.json|array_metadatas/process_\d+|metrics/metrics)$`)
+	orbaxJSON = lazyregexp.New(`(^|/)(_sharding|_strings\.json|array_metadatas/process_\d+|metrics/metrics)$`)
 	// ocdbtOfProcess is the database that one process wrote. The database above it is merged from all of them.
-	ocdbtOfProcess = regexp.MustCompile(`(^|/)ocdbt\.process_\d+/`)
-	ocdbtDataFile  = regexp.MustCompile(`(^|/)(ocdbt\.process_\d+/)?d/[0-9a-f]{32}$`)
-	ocdbtData      = regexp.MustCompile(`^(ocdbt\.process_\d+/)?d/`)
+	ocdbtOfProcess = lazyregexp.New(`(^|/)ocdbt\.process_\d+/`)
+	ocdbtDataFile  = lazyregexp.New(`(^|/)(ocdbt\.process_\d+/)?d/[0-9a-f]{32}$`)
+	ocdbtData      = lazyregexp.New(`^(ocdbt\.process_\d+/)?d/`)
 )
 
 // orbax judges a checkpoint of Orbax. It gets its final name when the save has ended, but files may have been lost since:

@@ -1,14 +1,15 @@
 package layout
 
 import (
-	"regexp"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // A file with a rank in its name may be one of several, one for each process, and then says nothing about the others.
 
 // rankName finds "rank" and its number in a name. The first group is "lora" where the number is an adapter's size.
-var rankName = regexp.MustCompile(`(?i)(?:^|[-_.])(lora[-_.])?rank[-_=]?(\d+)`)
+var rankName = lazyregexp.New(`(?i)(?:^|[-_.])(lora[-_.])?rank[-_=]?(\d+)`)
 
 // processRank returns the number of the process that a name tells, or "".
 func processRank(name string) string {

@@ -2,13 +2,13 @@ package layout
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/content"
 	"github.com/muster-hpc/muster/checkpoint/internal/tensors"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // Checkpoints that are one file.
@@ -21,13 +21,13 @@ var (
 
 var (
 	// singleFile are the endings of files that may be a checkpoint.
-	singleFile = regexp.MustCompile(`\.(ckpt|pt|pth|pt\.tar|pth\.tar|safetensors)$`)
+	singleFile = lazyregexp.New(`\.(ckpt|pt|pth|pt\.tar|pth\.tar|safetensors)$`)
 	// stateName are words by which people call a file from which training goes on.
-	stateName = regexp.MustCompile(`(?i)(^|[^a-z])(ckpt|checkpoint|snapshot|last|latest|state|resume|step|iter|epoch)`)
+	stateName = lazyregexp.New(`(?i)(^|[^a-z])(ckpt|checkpoint|snapshot|last|latest|state|resume|step|iter|epoch)`)
 	// spareName is what people call a second copy of the training state, such as model_best.pth.tar.
-	spareName = regexp.MustCompile(`(?i)^[\w.=-]*(best|backup|prev)[\w.=-]*\.pth?(\.tar)?$`)
+	spareName = lazyregexp.New(`(?i)^[\w.=-]*(best|backup|prev)[\w.=-]*\.pth?(\.tar)?$`)
 	// backupSuffix is what a program appends to the name of a save before it writes the next one.
-	backupSuffix = regexp.MustCompile(`(\.(bak|backup|old|prev|previous)|~)$`)
+	backupSuffix = lazyregexp.New(`(\.(bak|backup|old|prev|previous)|~)$`)
 )
 
 // singles finds checkpoints that are one file each. Not every file is one: a model without a step is where training begins, or its result.

@@ -1,21 +1,22 @@
 package layout
 
 import (
-	"regexp"
 	"strconv"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // stepNames are the ways in which names tell a step, the surest first.
-var stepNames = []*regexp.Regexp{
-	regexp.MustCompile(`(?i)steps?[-_=]?(\d+)`),
-	regexp.MustCompile(`(?i)iter(?:ation)?s?[-_=]?(\d+)`),
-	regexp.MustCompile(`(?i)(?:checkpoint|ckpt|snapshot)[-_=]?(\d+)`),
-	regexp.MustCompile(`(?i)epochs?[-_=]?(\d+)`),
-	regexp.MustCompile(`^(?:.*[-_=])?(\d+)(?:\.[a-z.]+)?$`),
+var stepNames = []*lazyregexp.Regexp{
+	lazyregexp.New(`(?i)steps?[-_=]?(\d+)`),
+	lazyregexp.New(`(?i)iter(?:ation)?s?[-_=]?(\d+)`),
+	lazyregexp.New(`(?i)(?:checkpoint|ckpt|snapshot)[-_=]?(\d+)`),
+	lazyregexp.New(`(?i)epochs?[-_=]?(\d+)`),
+	lazyregexp.New(`^(?:.*[-_=])?(\d+)(?:\.[a-z.]+)?$`),
 }
 
 // counted are names whose number is none of a step: Lightning counts its checkpoints before a requeue.
-var counted = regexp.MustCompile(`^hpc_ckpt_\d+`)
+var counted = lazyregexp.New(`^hpc_ckpt_\d+`)
 
 // stepInName returns the step that a name tells.
 func stepInName(name string) (step uint64, ok bool) {

@@ -7,32 +7,32 @@ import (
 	"io"
 	"io/fs"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint/content"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 const trainerState = "trainer_state.json"
 
 var (
-	indexFile   = regexp.MustCompile(`^[^/]*\.index\.json$`)
-	modelFile   = regexp.MustCompile(`^((pytorch_)?model|adapter_model|pytorch_model_fsdp)(_\d+)?(-\d+-of-\d+)?\.(safetensors|bin)$`)
-	optimizers  = regexp.MustCompile(`^(optimizer(_\d+)?\.(pt|bin)|optimizer_\d+/.*)$`)
-	fsdpModel   = regexp.MustCompile(`^pytorch_model_fsdp_\d+/`)
-	fsdpOptim   = regexp.MustCompile(`^optimizer_\d+/`)
-	zeroFile    = regexp.MustCompile(`^[^/]+/(.*_)?mp_rank_\d+.*_states\.pt$`)
-	torchBinary = regexp.MustCompile(`\.(pt|pth|bin|pkl|safetensors)$`)
+	indexFile   = lazyregexp.New(`^[^/]*\.index\.json$`)
+	modelFile   = lazyregexp.New(`^((pytorch_)?model|adapter_model|pytorch_model_fsdp)(_\d+)?(-\d+-of-\d+)?\.(safetensors|bin)$`)
+	optimizers  = lazyregexp.New(`^(optimizer(_\d+)?\.(pt|bin)|optimizer_\d+/.*)$`)
+	fsdpModel   = lazyregexp.New(`^pytorch_model_fsdp_\d+/`)
+	fsdpOptim   = lazyregexp.New(`^optimizer_\d+/`)
+	zeroFile    = lazyregexp.New(`^[^/]+/(.*_)?mp_rank_\d+.*_states\.pt$`)
+	torchBinary = lazyregexp.New(`\.(pt|pth|bin|pkl|safetensors)$`)
 	// adapterFile is the model of a PEFT run with named adapters, each in a directory.
-	adapterFile = regexp.MustCompile(`^[^/]+/adapter_model\.(safetensors|bin)$`)
-	modelShard  = regexp.MustCompile(`^((?:pytorch_)?model)-\d+-of-\d+(\.safetensors|\.bin)$`)
+	adapterFile = lazyregexp.New(`^[^/]+/adapter_model\.(safetensors|bin)$`)
+	modelShard  = lazyregexp.New(`^((?:pytorch_)?model)-\d+-of-\d+(\.safetensors|\.bin)$`)
 	// smallState are the files besides model and optimizer that Trainer and Accelerate write with torch.save.
-	smallState        = regexp.MustCompile(`^((scheduler|scaler|sampler|rng_state|random_states|custom_checkpoint)(_\d+)?\.(pt|pth|bin|pkl))$`)
-	schedulerFile     = regexp.MustCompile(`^scheduler\.pt$`)
-	fsdpWeights       = regexp.MustCompile(`^pytorch_model_fsdp`)
-	topLevelFile      = regexp.MustCompile(`^[^/]+$`)
-	onlyTrainerWrites = regexp.MustCompile(`^(training_args\.bin|rng_state(_\d+)?\.pth)$`)
+	smallState        = lazyregexp.New(`^((scheduler|scaler|sampler|rng_state|random_states|custom_checkpoint)(_\d+)?\.(pt|pth|bin|pkl))$`)
+	schedulerFile     = lazyregexp.New(`^scheduler\.pt$`)
+	fsdpWeights       = lazyregexp.New(`^pytorch_model_fsdp`)
+	topLevelFile      = lazyregexp.New(`^[^/]+$`)
+	onlyTrainerWrites = lazyregexp.New(`^(training_args\.bin|rng_state(_\d+)?\.pth)$`)
 )
 
 // trainer judges a checkpoint of Hugging Face's Trainer. trainer_state.json is written last; the Trainer itself takes the highest number
@@ -142,7 +142,7 @@ func (c *candidate) parts() *doubt {
 	}
 	model := len(c.matching("", modelFile)) > 0 || len(c.matching("", adapterFile)) > 0
 	optimizer := len(c.matching("", optimizers)) > 0
-	for _, re := range []*regexp.Regexp{fsdpModel, fsdpOptim} {
+	for _, re := range []*lazyregexp.Regexp{fsdpModel, fsdpOptim} {
 		seen := map[string]bool{}
 		for _, f := range c.matching("", re) {
 			prefix := re.FindString(f.path)
@@ -214,7 +214,7 @@ func (c *candidate) model() *doubt {
 			return d
 		}
 	}
-	files := c.matching("", regexp.MustCompile(`\.safetensors$`))
+	files := c.matching("", lazyregexp.New(`\.safetensors$`))
 	if len(files) == 0 {
 		return torn("the weights of the model are missing")
 	}
@@ -228,4 +228,4 @@ func (c *candidate) model() *doubt {
 }
 
 // partOf is the name of one of several files of a model.
-var partOf = regexp.MustCompile(`-\d+-of-(\d+)\.safetensors$`)
+var partOf = lazyregexp.New(`-\d+-of-(\d+)\.safetensors$`)

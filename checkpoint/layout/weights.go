@@ -6,10 +6,10 @@ import (
 	"errors"
 	"io"
 	"path"
-	"regexp"
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint/content"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // Bounds of the search for an optimizer's state.
@@ -21,9 +21,9 @@ const (
 
 var (
 	// optimizerPath is a file that holds an optimizer's state, by its path in the checkpoint.
-	optimizerPath = regexp.MustCompile(`(?i)(^|[/_.-])(optim|optimizers?|opt_state)([/_.-]|$)`)
+	optimizerPath = lazyregexp.New(`(?i)(^|[/_.-])(optim|optimizers?|opt_state)([/_.-]|$)`)
 	// keyIndex is a file that lists the keys of what was saved: of PyTorch's distributed checkpoint, Orbax, and sharded safetensors.
-	keyIndex = regexp.MustCompile(`(^|/)((__\d+)?\.metadata|_METADATA|[^/]*\.index\.json)$`)
+	keyIndex = lazyregexp.New(`(^|/)((__\d+)?\.metadata|_METADATA|[^/]*\.index\.json)$`)
 	// optimizerKeys occur in the keys of an optimizer's state. A bare "optim" is not among them: .metadata also has the checkpoint's path.
 	optimizerKeys = []string{
 		"optimizer.", "optimizers.", "optim.", "optimizer/", "optimizer_state", "opt_state", "param_groups", "exp_avg", "momentum_buffer",

@@ -6,18 +6,19 @@ import (
 	"io/fs"
 	"maps"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 var (
 	// stateFile is a file of weights or other training state.
-	stateFile = regexp.MustCompile(`\.(pt|pth|bin|ckpt|safetensors|distcp|npz|npy|msgpack|pkl|h5|gguf|onnx|tar)$`)
+	stateFile = lazyregexp.New(`\.(pt|pth|bin|ckpt|safetensors|distcp|npz|npy|msgpack|pkl|h5|gguf|onnx|tar)$`)
 	// shardNumber numbers the files of one part. It changes with the number of processes, or with the step.
-	shardNumber = regexp.MustCompile(`(?i)[-_]?\d+[-_]of[-_]\d+|^__\d+_\d+|(rank|shard|process|worker|rng_state|random_states|step|iter|epoch)[-_=]?\d+(_\d+)*`)
-	anyNumber   = regexp.MustCompile(`\d+`)
+	shardNumber = lazyregexp.New(`(?i)[-_]?\d+[-_]of[-_]\d+|^__\d+_\d+|(rank|shard|process|worker|rng_state|random_states|step|iter|epoch)[-_=]?\d+(_\d+)*`)
+	anyNumber   = lazyregexp.New(`\d+`)
 )
 
 // holdLastCopies holds each checkpoint that has a part which no newer checkpoint of its series has that stays.

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint/content"
 	"github.com/muster-hpc/muster/checkpoint/internal/savename"
 	"github.com/muster-hpc/muster/checkpoint/store/internal/aside"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 const verbPointers = "pointers"
@@ -237,13 +237,13 @@ func (s *pointerSearch) holdNamed(named, dir, why string) {
 var (
 	// pointerFile is the name of a small file that names a checkpoint: DeepSpeed's "latest", Megatron-LM's tracker, NeMo's "LOWEST_VAL.txt",
 	// TensorFlow's "checkpoint", and the "best.json" of a training script.
-	pointerFile = regexp.MustCompile(`(?i)^(checkpoint|([^.]*[-_])?(latest|last|best|lowest|highest|tracker)([-_][^.]*)?(\.(txt|json|ya?ml))?)$`)
+	pointerFile = lazyregexp.New(`(?i)^(checkpoint|([^.]*[-_])?(latest|last|best|lowest|highest|tracker)([-_][^.]*)?(\.(txt|json|ya?ml))?)$`)
 	// word is a path or a number in a pointer file.
-	word = regexp.MustCompile(`[^\s"',:\[\]{}]+`)
+	word = lazyregexp.New(`[^\s"',:\[\]{}]+`)
 	// bestModel finds Hugging Face Trainer's record without parsing the file, which may be large, cut off, or have NaN in it.
-	bestModel = regexp.MustCompile(`"best_model_checkpoint"\s*:\s*("(?:[^"\\]|\\.)*")`)
+	bestModel = lazyregexp.New(`"best_model_checkpoint"\s*:\s*("(?:[^"\\]|\\.)*")`)
 	// lightningState is where Lightning saves its callbacks' state: the file itself, or one in the directory of FSDP or DeepSpeed.
-	lightningState = regexp.MustCompile(`\.ckpt(/meta\.pt|/checkpoint/(zero_pp_rank_0_)?mp_rank_00_model_states\.pt)?$`)
+	lightningState = lazyregexp.New(`\.ckpt(/meta\.pt|/checkpoint/(zero_pp_rank_0_)?mp_rank_00_model_states\.pt)?$`)
 )
 
 // readPointer holds what a file names, if it is of a kind that names checkpoints. owner is the checkpoint that it is part of, if any.

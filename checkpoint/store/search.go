@@ -5,13 +5,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"syscall"
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/layout"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -26,8 +26,8 @@ const (
 
 var (
 	// holdsNoSaves matches the names of directories with code, inputs or caches.
-	holdsNoSaves = regexp.MustCompile(`(?i)^(\..*|.*caches?_*|data(sets?)?|pretrained.*|downloads?|site-packages|venv)$`)
-	saveSuffix   = regexp.MustCompile(`\.(ckpt|pt|pth|tar|safetensors)$`)
+	holdsNoSaves = lazyregexp.New(`(?i)^(\..*|.*caches?_*|data(sets?)?|pretrained.*|downloads?|site-packages|venv)$`)
+	saveSuffix   = lazyregexp.New(`\.(ckpt|pt|pth|tar|safetensors)$`)
 )
 
 // Place is a directory in which a search begins.

@@ -73,6 +73,7 @@ var rules = []rule{
 	{"proto/notation", nil},
 	{"proto/textfmt", nil},
 	{"proto/steptree", nil},
+	{"proto/lazyregexp", nil},
 	{"proto/wiring", nil},
 	{"proto/constraint", nil},
 	{"proto/fabric", []string{"proto/notation"}},
@@ -168,7 +169,7 @@ var rules = []rule{
 	{"cmd/internal/config/clusterfile", []string{"proto", "rpc", "fsm", "cmd/internal"}},
 	{"cmd/internal/host/hostsetup", []string{"proto", "rpc", "ops", "fsm", "cmd/internal"}},
 	// What the commands of muster share imports no command.
-	{"cmd/muster/internal/cli", []string{"proto", "rpc", "cmd/internal/slurm/value", "cmd/internal/job/noanswer"}},
+	{"cmd/muster/internal/cli", []string{"proto", "rpc", "cmd/internal/slurm/value", "cmd/internal/job/noanswer", "cmd/internal/spool"}},
 	{"cmd/muster/internal/describe", []string{"proto", "rpc/jobreport", "cmd/internal/slurm"}},
 	{"cmd/muster/internal/jobselect", []string{"proto", "rpc", "ops/host/nss", "cmd/internal", "cmd/muster/internal/cli", "cmd/muster/internal/describe"}},
 	{"cmd/muster/internal/policies", []string{"proto", "rpc", "checkpoint", "node/watch/progress", "cmd/internal", "cmd/muster/internal"}},
@@ -194,7 +195,8 @@ func TestPackagesImportOnlyWhatTheRulesAllow(t *testing.T) {
 			continue
 		}
 		for _, imp := range p.Imports {
-			if our, ok := strings.CutPrefix(imp, module); ok && !within(our, rules[i].ours) {
+			// Every package may import lazyregexp, as it may regexp.
+			if our, ok := strings.CutPrefix(imp, module); ok && our != "proto/lazyregexp" && !within(our, rules[i].ours) {
 				t.Errorf("%s imports %s; %s may import only %v", path, our, rules[i].path, rules[i].ours)
 			}
 		}

@@ -2,13 +2,13 @@ package admission
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -17,9 +17,9 @@ import (
 const maxSiteOptions, maxSiteTextBytes = 64, 1024
 
 var (
-	siteOptionName = regexp.MustCompile(`^[a-z][a-z0-9-]{1,39}$`)
+	siteOptionName = lazyregexp.New(`^[a-z][a-z0-9-]{1,39}$`)
 	// plainInteger leaves out a leading zero, which shells read as octal.
-	plainInteger = regexp.MustCompile(`^(0|-?[1-9][0-9]{0,17})$`)
+	plainInteger = lazyregexp.New(`^(0|-?[1-9][0-9]{0,17})$`)
 )
 
 func isSiteText(text string) bool {

@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
@@ -9,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -22,7 +22,7 @@ const (
 	maxOrigins = 64
 )
 
-var origin = regexp.MustCompile(`^https?://([a-z0-9.-]{1,253}|\[[0-9a-f:]{2,39}\])(:[0-9]{1,5})?$`)
+var origin = lazyregexp.New(`^https?://([a-z0-9.-]{1,253}|\[[0-9a-f:]{2,39}\])(:[0-9]{1,5})?$`)
 
 // CheckWebhookOrigins refuses a malformed Settings.user_webhook_origins.
 func CheckWebhookOrigins(origins []string) *apiv1.ErrorDetail {

@@ -3,7 +3,6 @@ package notify
 import (
 	"cmp"
 	"encoding/base64"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -32,7 +32,7 @@ const (
 	maxWebhookKeyBytes  = 64
 )
 
-var webhookName = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
+var webhookName = lazyregexp.New(`^[a-z0-9_-]{1,63}$`)
 
 // WebhookKey returns the signing key in a webhook's secret, and whether the secret is well formed.
 func WebhookKey(secret string) ([]byte, bool) {

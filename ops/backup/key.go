@@ -5,12 +5,12 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"filippo.io/age"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -18,8 +18,8 @@ import (
 const authenticationLabel = "muster-backup/v1/authentication"
 
 var (
-	secretPattern    = regexp.MustCompile(`(?i)AGE-SECRET-KEY-1[0-9A-Z]*`)
-	recipientPattern = regexp.MustCompile(`\bage1[0-9a-z]{58}\b`)
+	secretPattern    = lazyregexp.New(`(?i)AGE-SECRET-KEY-1[0-9A-Z]*`)
+	recipientPattern = lazyregexp.New(`\bage1[0-9a-z]{58}\b`)
 )
 
 // RecoveryKey decrypts and authenticates backups. It is an age X25519 identity.

@@ -2,10 +2,10 @@ package nodestatus
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 )
@@ -42,7 +42,7 @@ func DescribeStopFailure(nodes, cause string) string {
 }
 
 // nextPoolAlarm separates the alarms of pools, which the leader joins into one.
-var nextPoolAlarm = regexp.MustCompile(`; pool [a-z0-9-]+ `)
+var nextPoolAlarm = lazyregexp.New(`; pool [a-z0-9-]+ `)
 
 // FindStopFailure returns the text of DescribeStopFailure for a pool from the leader's alarms; "" if there is none.
 func FindStopFailure(alarms []string, pool string) string {

@@ -1,8 +1,9 @@
 package tensors
 
 import (
-	"regexp"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // role is what a tensor is for, as far as its name tells. A name is the keys that lead to the tensor, joined by dots.
@@ -26,15 +27,15 @@ var (
 	// bufferName is no weight, unless the word only names a layer, as in mask_decoder.weight.
 	bufferName = anyWord(`mask|best|score|acc|accuracy|val|eval|cache|running|scale|amax|absmax|quant|rng|step|freq`)
 
-	optimizerName = regexp.MustCompile(`(^|\.)(exp_avg\w*|momentum_buffer|square_avg|opt_state\.(.*\.)?(mu|nu|trace))(\.|$)`)
-	parameterName = regexp.MustCompile(
+	optimizerName = lazyregexp.New(`(^|\.)(exp_avg\w*|momentum_buffer|square_avg|opt_state\.(.*\.)?(mu|nu|trace))(\.|$)`)
+	parameterName = lazyregexp.New(
 		`(^|\.)(weight|bias|kernel|in_proj_weight|weight_(orig|[gv]|[ih]h_l\d+))(\.value|\._local_tensor)?$`)
 	// masterName is a rank's share of DeepSpeed's master weights. Only these show a NaN on another rank than the first.
-	masterName = regexp.MustCompile(`(^|\.)(single_partition_of_fp32_groups|fp32_flat_groups)(\.\d+)?$`)
+	masterName = lazyregexp.New(`(^|\.)(single_partition_of_fp32_groups|fp32_flat_groups)(\.\d+)?$`)
 )
 
-func anyWord(words string) *regexp.Regexp {
-	return regexp.MustCompile(`(?i)(^|[^a-z])(` + words + `)s?([^a-z=]|$)`) // A checkpoint may be named val_loss=0.1.ckpt.
+func anyWord(words string) *lazyregexp.Regexp {
+	return lazyregexp.New(`(?i)(^|[^a-z])(` + words + `)s?([^a-z=]|$)`) // A checkpoint may be named val_loss=0.1.ckpt.
 }
 
 func roleOf(name string) role {

@@ -4,9 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // Each file and each tensor costs a few round trips to a file server. These bounds keep a sample within seconds.
@@ -73,10 +74,10 @@ func (d *directory) listTensors(source File) ([]tensor, error) {
 
 var (
 	// sourceName is a file that lists tensors.
-	sourceName = regexp.MustCompile(`\.(safetensors|pt|pth|bin|ckpt|tar|metadata)$|(^|/)_METADATA$`)
+	sourceName = lazyregexp.New(`\.(safetensors|pt|pth|bin|ckpt|tar|metadata)$|(^|/)_METADATA$`)
 	// sideFile has no weights, although its tensors may be named after them.
-	sideFile = regexp.MustCompile(`(?i)(^|/)(rng|scheduler|scaler|training_args|metrics?|grads?|gradients?|masks)[^a-z]`)
-	digits   = regexp.MustCompile(`\d+`)
+	sideFile = lazyregexp.New(`(?i)(^|/)(rng|scheduler|scaler|training_args|metrics?|grads?|gradients?|masks)[^a-z]`)
+	digits   = lazyregexp.New(`\d+`)
 )
 
 // chooseSources returns the files to sample: some of each kind, where the files of a kind differ only in their numbers.

@@ -3,12 +3,12 @@ package evaluations
 import (
 	"cmp"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -16,11 +16,11 @@ import (
 
 var (
 	// optimizerPath ends in the name of an optimizer's state, as do optimizer_step100.pt, step100_optim.pt, 100/optim and optim/step100.
-	optimizerPath = regexp.MustCompile(`(?i)/optim(izers?)?([-_.\d][^/]*|/[^/]*)?$|\d[-_.]optim(izers?)?(\.[a-z]+)?$`)
+	optimizerPath = lazyregexp.New(`(?i)/optim(izers?)?([-_.\d][^/]*|/[^/]*)?$|\d[-_.]optim(izers?)?(\.[a-z]+)?$`)
 	// modelPath is the same for a model.
-	modelPath = regexp.MustCompile(`(?i)/(model|weights|params)([-_.\d][^/]*|/[^/]*)?$|\d[-_.](model|weights|params)(\.[a-z]+)?$`)
+	modelPath = lazyregexp.New(`(?i)/(model|weights|params)([-_.\d][^/]*|/[^/]*)?$|\d[-_.](model|weights|params)(\.[a-z]+)?$`)
 	// ending is a file's suffix, which a number such as 0.5 is not.
-	ending = regexp.MustCompile(`\.[a-z]+$`)
+	ending = lazyregexp.New(`\.[a-z]+$`)
 )
 
 func isOptimizer(c *apiv1.Checkpoint) bool { return c.Step > 0 && optimizerPath.MatchString(c.Path) }

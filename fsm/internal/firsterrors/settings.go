@@ -2,10 +2,10 @@ package firsterrors
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -16,7 +16,7 @@ const (
 	minPhraseBytes = 4
 )
 
-var ruleName = regexp.MustCompile(`^[A-Z0-9_]{1,32}$`)
+var ruleName = lazyregexp.New(`^[A-Z0-9_]{1,32}$`)
 
 // CheckRules says what is wrong with a cluster's error_rules; "" if nothing is.
 func CheckRules(rules []*apiv1.ErrorRule) (wrong string) {

@@ -2,15 +2,15 @@ package protection
 
 import (
 	"path"
-	"regexp"
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // counterInName is a number that may change with each save, such as a date. That of resnet50.pt is part of a word.
-var counterInName = regexp.MustCompile(`(^|[-_=.])\d+($|[-_.])`)
+var counterInName = lazyregexp.New(`(^|[-_=.])\d+($|[-_.])`)
 
 // WarnOfOverwriting adds a risk and its remedy to the answer about saves, if each save replaces the job's only
 // checkpoint. The answer stays yes, because the job survives other failures. p may be nil.

@@ -2,12 +2,12 @@ package trainings
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -18,18 +18,18 @@ import (
 const maxScriptBytes = 64 << 10
 
 var (
-	commentLine = regexp.MustCompile(`(?m)^\s*#.*$`)
-	word        = regexp.MustCompile(`\w+`)
-	function    = regexp.MustCompile(`(?m)^\s*(?:function\s+(\w+)|(\w+)\s*\(\))`)
+	commentLine = lazyregexp.New(`(?m)^\s*#.*$`)
+	word        = lazyregexp.New(`\w+`)
+	function    = lazyregexp.New(`(?m)^\s*(?:function\s+(\w+)|(\w+)\s*\(\))`)
 	// valueLoop is a loop over values, up to its first end.
-	valueLoop = regexp.MustCompile(`(?ms)(?:^|[;&|({])\s*(?:for\b|while\b[^\n;]*\bread\b).*?\bdone\b`)
-	valueList = regexp.MustCompile(`\bfor\s+\w+\s+in\s+([^;\n]*)`)
+	valueLoop = lazyregexp.New(`(?ms)(?:^|[;&|({])\s*(?:for\b|while\b[^\n;]*\bread\b).*?\bdone\b`)
+	valueList = lazyregexp.New(`\bfor\s+\w+\s+in\s+([^;\n]*)`)
 	// listVariable is a use of a variable or an array, and listAssignment gives one several values.
-	listVariable   = regexp.MustCompile(`^"?\$\{?(\w+)`)
-	listAssignment = regexp.MustCompile(`\b(\w+)=(?:\(([^)]*)\)|"([^"]*)")`)
-	otherBranch    = regexp.MustCompile(`\b(?:else|elif)\b|;;`)
+	listVariable   = lazyregexp.New(`^"?\$\{?(\w+)`)
+	listAssignment = lazyregexp.New(`\b(\w+)=(?:\(([^)]*)\)|"([^"]*)")`)
+	otherBranch    = lazyregexp.New(`\b(?:else|elif)\b|;;`)
 	// pythonRun is the start of a Python program, with its file and the rest of its command line.
-	pythonRun = regexp.MustCompile(`\b(?:python|torchrun|deepspeed|accelerate)(?:\\\n|.)*?(\S+\.py)\b((?:\\\n|.)*)`)
+	pythonRun = lazyregexp.New(`\b(?:python|torchrun|deepspeed|accelerate)(?:\\\n|.)*?(\S+\.py)\b((?:\\\n|.)*)`)
 )
 
 // script is the text of a batch script without its comments.

@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	securejoin "github.com/cyphar/filepath-securejoin"
 
 	"github.com/muster-hpc/muster/node/image/imagespec"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // enroot keeps an image's configuration in these files of the image.
@@ -29,7 +29,7 @@ const sifEntrypointFile = "/.singularity.d/runscript"
 
 var (
 	// workingDirLine is how enroot's /etc/rc enters the image's working directory.
-	workingDirLine = regexp.MustCompile(`(?m)^cd "(.*)" && unset OLDPWD`)
+	workingDirLine = lazyregexp.New(`(?m)^cd "(.*)" && unset OLDPWD`)
 
 	escapeDoubleQuoted   = strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`, "`", "\\`")
 	unescapeDoubleQuoted = strings.NewReplacer(`\\`, `\`, `\"`, `"`, `\$`, `$`, "\\`", "`")

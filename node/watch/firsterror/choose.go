@@ -3,7 +3,6 @@ package firsterror
 import (
 	"cmp"
 	"hash/fnv"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/ops/host/clustertime"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/textfmt"
 )
@@ -203,8 +203,8 @@ func choose(found []*finding) (r Result) {
 }
 
 var (
-	withDigits = regexp.MustCompile(`\w*\d\w*`)
-	word       = regexp.MustCompile(`\p{Lu}?\p{Ll}+|\pL`)
+	withDigits = lazyregexp.New(`\w*\d\w*`)
+	word       = lazyregexp.New(`\p{Lu}?\p{Ll}+|\pL`)
 )
 
 // fingerprint hashes the words of a message that have no digits, so times, ranks and addresses do not count. Nor do

@@ -3,7 +3,6 @@ package firsterror
 import (
 	"cmp"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/watch/trainlog"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -29,17 +29,17 @@ const (
 )
 
 var (
-	colours = regexp.MustCompile("\x1b\\[[0-9;?]*[A-Za-z]")
+	colours = lazyregexp.New("\x1b\\[[0-9;?]*[A-Za-z]")
 	// labels are what srun, torchrun, PyTorch and Ray put before the lines of one process.
-	labels = regexp.MustCompile(`^(?: *\d+: |\[[a-z_]+\d+\]: ?|\([^()]*pid=\d+[^()]*\) )+`)
-	frame  = regexp.MustCompile(`^File "([^"]*)", line (\d+)(?:, in (\S+))?`)
+	labels = lazyregexp.New(`^(?: *\d+: |\[[a-z_]+\d+\]: ?|\([^()]*pid=\d+[^()]*\) )+`)
+	frame  = lazyregexp.New(`^File "([^"]*)", line (\d+)(?:, in (\S+))?`)
 	// exception matches the usual names of exceptions, and anyException what else can end a traceback.
-	exception    = regexp.MustCompile(`^(?:[\w.]+Error|[\w.]*Exception)(?::|$)`)
-	anyException = regexp.MustCompile(`^(?:\w+\.[\w.]+|[A-Z][a-z]+[A-Z]\w+)(?:: |$)`)
+	exception    = lazyregexp.New(`^(?:[\w.]+Error|[\w.]*Exception)(?::|$)`)
+	anyException = lazyregexp.New(`^(?:\w+\.[\w.]+|[A-Z][a-z]+[A-Z]\w+)(?:: |$)`)
 	// missingCommand is how dash, which runs --wrap on Debian, says that it cannot run a command.
-	missingCommand = regexp.MustCompile(`^\S+: \d+: (?:exec: )?\S+: (?:not found|permission denied)$`)
+	missingCommand = lazyregexp.New(`^\S+: \d+: (?:exec: )?\S+: (?:not found|permission denied)$`)
 	// workerEnd matches how torchrun, accelerate, DeepSpeed and torch.multiprocessing report their first failed worker.
-	workerEnd = regexp.MustCompile(
+	workerEnd = lazyregexp.New(
 		`(?:failed \(exitcode: |returned non-zero exit status |exits with return code = |terminated with exit code )(-?\d+)`)
 )
 

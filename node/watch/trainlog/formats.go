@@ -1,11 +1,11 @@
 package trainlog
 
 import (
-	"regexp"
 	"strings"
 	"sync"
 
 	"github.com/muster-hpc/muster/proto/frameworks"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // format is a framework's line. Its first one is progress already, while an unknown format's counter must rise first.
@@ -14,7 +14,7 @@ type format struct {
 	name string
 	// hint, expression and traits are those of frameworks.Log.
 	hint       string
-	expression *regexp.Regexp
+	expression *lazyregexp.Regexp
 	traits     frameworks.Trait
 }
 
@@ -28,7 +28,7 @@ func (f format) isKnown() bool               { return f.name != "" }
 var formats = sync.OnceValue(func() (all []format) {
 	for _, f := range frameworks.All {
 		if f.Log.Progress != "" {
-			all = append(all, format{f.Name, f.Log.Hint, regexp.MustCompile(f.Log.Progress), f.Log.Traits})
+			all = append(all, format{f.Name, f.Log.Hint, lazyregexp.New(f.Log.Progress), f.Log.Traits})
 		}
 	}
 	return all

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/muster-hpc/muster/ops/backup"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 const (
@@ -66,7 +66,7 @@ func Open(location string, options S3Options) (Store, error) {
 	return Directory{Path: path}, nil
 }
 
-var unsafeInName = regexp.MustCompile(`[^A-Za-z0-9_.-]`)
+var unsafeInName = lazyregexp.New(`[^A-Za-z0-9_.-]`)
 
 // FileName returns the name that Muster gives to an archive. The names of one cluster sort by time.
 func FileName(header backup.Header) string {

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"syscall"
 	"time"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/checkpoint/internal/savename"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -214,7 +214,7 @@ func (s *save) isConfirmedBy(found *checkpoint.Found) bool {
 }
 
 // stepName is the name of a directory that holds one step and nothing else.
-var stepName = regexp.MustCompile(`(?i)^((global_?)?step|iter(ation)?|epoch|ckpt|checkpoint)?[-_=]?\d+$`)
+var stepName = lazyregexp.New(`(?i)^((global_?)?step|iter(ation)?|epoch|ckpt|checkpoint)?[-_=]?\d+$`)
 
 // restOfStep is the version under which a shelf keeps the directory of a step without its parts.
 const restOfStep = "rest"

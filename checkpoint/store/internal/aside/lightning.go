@@ -5,20 +5,20 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // Lightning looks at only one kind of name. Without ckpt_path it loads the highest hpc_ckpt_N.ckpt, and with ckpt_path="last" the most
 // recently modified last.ckpt or last-vN.ckpt. Hiding a stale one would make it start from nothing, so the chosen save gets a link with
 // the next name of that kind. Lightning never saves under a numbered name that is taken.
 var (
-	hpcName  = regexp.MustCompile(`^hpc_ckpt_\d+\.ckpt$`)
-	lastName = regexp.MustCompile(`^last(-v\d+)?\.ckpt$`)
+	hpcName  = lazyregexp.New(`^hpc_ckpt_\d+\.ckpt$`)
+	lastName = lazyregexp.New(`^last(-v\d+)?\.ckpt$`)
 	// loggerVersion is the directory that a logger makes for each start of one training.
-	loggerVersion = regexp.MustCompile(`/version_\d+`)
+	loggerVersion = lazyregexp.New(`/version_\d+`)
 )
 
 func (s *save) isHPC() bool { return hpcName.MatchString(filepath.Base(s.Path)) }
@@ -59,7 +59,7 @@ func (all saves) linkForLightning(s *save) error {
 
 // findLoaded returns the path of the save's kind that Lightning would load, or "". It hides links that lead nowhere, on which
 // Lightning would fail.
-func (s *save) findLoaded(kind *regexp.Regexp) (loaded string, hadDeadLink bool, err error) {
+func (s *save) findLoaded(kind *lazyregexp.Regexp) (loaded string, hadDeadLink bool, err error) {
 	var highest int64
 	for _, name := range listNames(filepath.Dir(s.Path)) {
 		if !kind.MatchString(name) {

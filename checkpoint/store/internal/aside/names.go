@@ -2,23 +2,24 @@ package aside
 
 import (
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // This file tells from their names which save may take the place of which other.
 
 var (
 	// stateName is the name of a file that a training loop overwrites and resumes from, such as snapshot.pt.
-	stateName = regexp.MustCompile(`(?i)(^|[^a-z])(ckpt|checkpoint|snapshot|state)([^a-z].*)?\.pth?(\.tar)?$`)
+	stateName = lazyregexp.New(`(?i)(^|[^a-z])(ckpt|checkpoint|snapshot|state)([^a-z].*)?\.pth?(\.tar)?$`)
 	// plainWord is a word in a file's name that does not say which model or part it holds.
-	plainWord = regexp.MustCompile(`^(last|latest|newest|current|resume|ckpt|checkpoint|snapshot|state|step|iter|epoch|v|pt|pth|tar)$`)
+	plainWord = lazyregexp.New(`^(last|latest|newest|current|resume|ckpt|checkpoint|snapshot|state|step|iter|epoch|v|pt|pth|tar)$`)
 	// spareWord is a word that programs add to the name of a further copy of the training state.
-	spareWord = regexp.MustCompile(`^(best|backup|bak|prev|previous|old|model|val|loss|acc)$`)
+	spareWord = lazyregexp.New(`^(best|backup|bak|prev|previous|old|model|val|loss|acc)$`)
 	// versionSuffix is what Lightning appends to a name that is taken.
-	versionSuffix = regexp.MustCompile(`-v\d+`)
-	letters       = regexp.MustCompile(`[a-z]+`)
+	versionSuffix = lazyregexp.New(`-v\d+`)
+	letters       = lazyregexp.New(`[a-z]+`)
 )
 
 // meansNewest reports whether a program would look for its newest save under this save's name.

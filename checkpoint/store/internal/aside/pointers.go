@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/proto/frameworks"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 const (
@@ -25,9 +25,9 @@ const (
 
 var (
 	// pointerName is the name of a link or file that names the newest save.
-	pointerName = regexp.MustCompile(`(?i)(^|[^a-z])(latest|last|newest|current|resume|tracker)([^a-z]|$)|^(checkpoint|ckpt)(\.[a-z.]+)?$`)
-	bestName    = regexp.MustCompile(`(?i)(^|[^a-z])best([^a-z]|$)`)
-	digits      = regexp.MustCompile(`\d+`)
+	pointerName = lazyregexp.New(`(?i)(^|[^a-z])(latest|last|newest|current|resume|tracker)([^a-z]|$)|^(checkpoint|ckpt)(\.[a-z.]+)?$`)
+	bestName    = lazyregexp.New(`(?i)(^|[^a-z])best([^a-z]|$)`)
+	digits      = lazyregexp.New(`\d+`)
 )
 
 // pointer is a symbolic link, or a file with one path, name or step.

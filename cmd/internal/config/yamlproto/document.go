@@ -4,15 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
-	"sync"
 
 	"go.yaml.in/yaml/v4"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
@@ -50,7 +49,7 @@ type position struct {
 func Parse(name, text string) (*Document, error) {
 	d := &Document{Name: name, text: text, lines: map[position]int{}, maxVisits: baseVisits + visitsPerByte*len(text)}
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
-		text = jsonIndent().ReplaceAllString(text, " ")
+		text = jsonIndent.ReplaceAllString(text, " ")
 	}
 	decoder := yaml.NewDecoder(strings.NewReader(text))
 	for {
@@ -79,16 +78,11 @@ func Parse(name, text string) (*Document, error) {
 	return d, nil
 }
 
-// lazyRegexp compiles an expression at its first use. sbatch links this package, and rarely reads a file with it.
-func lazyRegexp(expression string) func() *regexp.Regexp {
-	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expression) })
-}
-
 var (
 	// jsonIndent matches indentation with tabs, which JSON allows and YAML does not.
-	jsonIndent = lazyRegexp(`(?m)^[ \t]*\t`)
+	jsonIndent = lazyregexp.New(`(?m)^[ \t]*\t`)
 	// unquotedHostList matches "n[1" after a key or at the start of a list entry.
-	unquotedHostList = lazyRegexp(`[:,\[] *[\w.-]+\[\d`)
+	unquotedHostList = lazyregexp.New(`[:,\[] *[\w.-]+\[\d`)
 )
 
 func syntaxError(name, text string, err error) error {
@@ -113,7 +107,7 @@ func syntaxError(name, text string, err error) error {
 		message += "; indent with spaces, not tabs"
 	case strings.Contains(message, "escape"):
 		message += `; put a value with \ in single quotes`
-	case unquotedHostList().MatchString(line):
+	case unquotedHostList.MatchString(line):
 		message += `; inside {} or [], put a host list in quotes: "n[1-4]"`
 	}
 	return fmt.Errorf("%s:%d: invalid syntax: %s%s", name, number, message, textfile.DescribeHidden(text, 1, number))

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	slurm "github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 func messageLines(message protoreflect.Message) []string {
@@ -97,9 +98,9 @@ func formatScalar(field protoreflect.FieldDescriptor, value protoreflect.Value, 
 }
 
 var (
-	plainWord = lazyRegexp(`^[A-Za-z/_]([\w./@+,\[\] -]*[\w./@+\]-])?$`)
+	plainWord = lazyregexp.New(`^[A-Za-z/_]([\w./@+,\[\] -]*[\w./@+\]-])?$`)
 	// reservedWord is what other YAML tools would not read as text.
-	reservedWord = lazyRegexp(`^(?i:y|n|yes|no|on|off|true|false|null)$`)
+	reservedWord = lazyregexp.New(`^(?i:y|n|yes|no|on|off|true|false|null)$`)
 )
 
 // Quote writes a string as a YAML scalar.
@@ -107,7 +108,7 @@ func Quote(text string) string { return quote(text, false) }
 
 func quote(text string, inList bool) string {
 	breaksList := inList && strings.ContainsAny(text, ",[]")
-	if plainWord().MatchString(text) && !reservedWord().MatchString(text) && !breaksList {
+	if plainWord.MatchString(text) && !reservedWord.MatchString(text) && !breaksList {
 		return text
 	}
 	return strconv.Quote(text) // YAML has all of Go's escapes.

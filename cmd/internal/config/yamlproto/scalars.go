@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // Text returns a scalar without surrounding blanks.
@@ -52,7 +53,7 @@ func (d *Document) splitItems(n *yaml.Node) []*yaml.Node {
 	return items
 }
 
-var blanksAroundComma = lazyRegexp(`\s*,\s*`)
+var blanksAroundComma = lazyregexp.New(`\s*,\s*`)
 
 // HostList returns a host list that is written as one value or as a list.
 func (d *Document) HostList(n *yaml.Node) string {
@@ -60,7 +61,7 @@ func (d *Document) HostList(n *yaml.Node) string {
 	for _, item := range d.Items(n) {
 		parts = append(parts, d.Text(item))
 	}
-	return blanksAroundComma().ReplaceAllString(strings.Join(parts, ","), ",")
+	return blanksAroundComma.ReplaceAllString(strings.Join(parts, ","), ",")
 }
 
 // Uint32 returns the whole number of a pair.
@@ -141,10 +142,10 @@ func parseEnum(enum protoreflect.EnumDescriptor, text string) (protoreflect.Enum
 }
 
 // decimal bounds digits and exponent, so that big.Rat stays small.
-var decimal = lazyRegexp(`^\+?\d[\d_]{0,40}(\.\d{0,20})?([eE][+-]?\d{1,2})?$`)
+var decimal = lazyregexp.New(`^\+?\d[\d_]{0,40}(\.\d{0,20})?([eE][+-]?\d{1,2})?$`)
 
 func parseDecimal(text string) (*big.Rat, bool) {
-	if !decimal().MatchString(text) {
+	if !decimal.MatchString(text) {
 		return nil, false
 	}
 	return new(big.Rat).SetString(strings.ReplaceAll(text, "_", ""))
@@ -181,12 +182,12 @@ func parseQuantity(text string, u unit, keyHasUnit bool, most uint64) (uint64, e
 	}
 }
 
-var sizePattern = lazyRegexp(`^([\d._]+) ?([kmgtp])(i?b?)$`)
+var sizePattern = lazyregexp.New(`^([\d._]+) ?([kmgtp])(i?b?)$`)
 
 // parseSize returns MiB, rounded up. Units are powers of 1,024, as in Slurm.
 func parseSize(text string, most uint64) (uint64, error) {
 	invalid := errors.New("is not a size; write for example 512M or 64G")
-	match := sizePattern().FindStringSubmatch(strings.ToLower(text))
+	match := sizePattern.FindStringSubmatch(strings.ToLower(text))
 	if match == nil {
 		return 0, invalid
 	}
@@ -203,7 +204,7 @@ func parseSize(text string, most uint64) (uint64, error) {
 	return bounded(size, most)
 }
 
-var durationPart = lazyRegexp(`^([\d._]+) ?([a-z]+) ?`)
+var durationPart = lazyregexp.New(`^([\d._]+) ?([a-z]+) ?`)
 
 var millisecondsOf = map[string]int64{
 	"ms": 1,
@@ -228,7 +229,7 @@ func parseDuration(text string, u unit, most uint64) (uint64, error) {
 		rest = ""
 	}
 	for rest != "" {
-		match := durationPart().FindStringSubmatch(rest)
+		match := durationPart.FindStringSubmatch(rest)
 		if match == nil {
 			return 0, invalid
 		}

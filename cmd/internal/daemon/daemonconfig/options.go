@@ -4,11 +4,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/agnivade/levenshtein"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // ErrInvalid matches the errors of Load, and those of Locate if there is a file. Starting the daemon again would not cure them.
@@ -161,7 +162,7 @@ func (o *Options) findSimilar(name string) string {
 	return similar
 }
 
-var flagInMessage = regexp.MustCompile(`--([a-z][a-z0-9-]*)`)
+var flagInMessage = lazyregexp.New(`--([a-z][a-z0-9-]*)`)
 
 // Locate adds file and line to an error of the daemon's own checks, which name the offending flag as --name. An error
 // about a flag that is set nowhere gets the file alone, and one about the command line stays as it is.

@@ -4,10 +4,11 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // commentWidth is the length at which comments are wrapped.
@@ -80,7 +81,7 @@ func formatList(items []string) string {
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
-var plainScalar = regexp.MustCompile(`^[\w/]([\w/.:=+-]*[\w/])?$`)
+var plainScalar = lazyregexp.New(`^[\w/]([\w/.:=+-]*[\w/])?$`)
 
 // formatValue returns text as a YAML scalar.
 func formatValue(text string) string {

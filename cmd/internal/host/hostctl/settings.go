@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
 	"github.com/muster-hpc/muster/ops/host/hostlayout"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // Settings are what goes into a host's configuration files when they are first written.
@@ -49,8 +49,8 @@ func (s *Settings) AddFlags(flags *pflag.FlagSet) {
 }
 
 var (
-	hostName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$`)
-	dnsName  = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,253}$`)
+	hostName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$`)
+	dnsName  = lazyregexp.New(`^[A-Za-z0-9_.-]{1,253}$`)
 )
 
 // Complete fills in the defaults and checks the values.

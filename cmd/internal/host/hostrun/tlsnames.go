@@ -6,15 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"regexp"
 	"slices"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
 	"github.com/muster-hpc/muster/ops/pki"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	"github.com/muster-hpc/muster/rpc"
 )
 
-var dnsName = regexp.MustCompile(`^(\*\.)?[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$`)
+var dnsName = lazyregexp.New(`^(\*\.)?[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$`)
 
 func checkTLSNames(names []string) error {
 	for _, name := range names {

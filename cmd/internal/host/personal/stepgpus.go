@@ -4,20 +4,20 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
 var (
 	// nodeDetails matches a line of `scontrol --details show job`, and gpuDetails each type of GPU in it: gpu:h100:8(IDX:0-7).
-	nodeDetails = regexp.MustCompile(`(?m)^\s+Nodes=(\S+) CPU_IDs=.* GRES=(.*)$`)
-	gpuDetails  = regexp.MustCompile(`(?:^|,)gpu(?::[^:,(]+)?(?::|\(CNT:)(\d+)[()]`)
+	nodeDetails = lazyregexp.New(`(?m)^\s+Nodes=(\S+) CPU_IDs=.* GRES=(.*)$`)
+	gpuDetails  = lazyregexp.New(`(?:^|,)gpu(?::[^:,(]+)?(?::|\(CNT:)(\d+)[()]`)
 
-	beforeSlurm24 = regexp.MustCompile(` 2[0-3]\.`)
+	beforeSlurm24 = lazyregexp.New(` 2[0-3]\.`)
 )
 
 // equipStep gives the members' srun all GPUs of the allocation, and the variables for the site's plugins.

@@ -8,11 +8,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // queuedFile lists the Slurm jobs that were submitted for a run directory.
@@ -53,7 +53,7 @@ func (s *submission) sbatch(ctx context.Context, more ...string) (*exec.Cmd, err
 	return command, err
 }
 
-var submittedJob = regexp.MustCompile(`(?m)^(?:Submitted batch job )?(\d+)(?:$|;| on cluster)`)
+var submittedJob = lazyregexp.New(`(?m)^(?:Submitted batch job )?(\d+)(?:$|;| on cluster)`)
 
 // noteQueued records the job that sbatch's output names. With --quiet it names none.
 func noteQueued(submissionFile, output string) (job string, err error) {

@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/outer"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/node/image/squashfs"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // SubmitOptions are those that only Submit takes.
@@ -89,7 +89,7 @@ func checkSubmitOptions(o Options, so SubmitOptions) error {
 	return err
 }
 
-var callsSbatch = regexp.MustCompile(`(?m)^([^#\n]*[^\w.#\n-])?sbatch[ \t]`)
+var callsSbatch = lazyregexp.New(`(?m)^([^#\n]*[^\w.#\n-])?sbatch[ \t]`)
 
 func planOuterJob(o Options, so SubmitOptions) (*outerJob, error) {
 	call, err := readSiteCall(o.Sbatch, os.Environ())
@@ -140,7 +140,7 @@ func (c *siteCall) isSpelledOut(variable string) bool {
 }
 
 // passingObstacle matches the answers of --test-only for a job that Slurm would queue and start later.
-var passingObstacle = regexp.MustCompile(`not available \((down|inactive)|not available now|nodes are busy|not usable now`)
+var passingObstacle = lazyregexp.New(`not available \((down|inactive)|not available now|nodes are busy|not usable now`)
 
 // askWhetherItFits is needed because many sites queue a job that exceeds its partition's limits, and never start it.
 func (j *outerJob) askWhetherItFits(ctx context.Context) (verdict string, _ error) {

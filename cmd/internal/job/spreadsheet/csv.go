@@ -3,14 +3,14 @@ package spreadsheet
 import (
 	"encoding/csv"
 	"io"
-	"regexp"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // formulaStart also matches after a semicolon or comma, where a spreadsheet with another list separator begins a cell, behind
 // blanks and quotes that it may strip, and the full-width signs that some locales accept.
-var formulaStart = regexp.MustCompile(`(^|[;,])([\s\p{Z}"]*[=+\-@＝＋－＠])`)
+var formulaStart = lazyregexp.New(`(^|[;,])([\s\p{Z}"]*[=+\-@＝＋－＠])`)
 
 // WriteCSV writes rows of text. Control characters become escapes. A negative number counts as a formula.
 func WriteCSV(w io.Writer, rows [][]string) error {

@@ -2,15 +2,16 @@ package dumpfile
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 var (
-	headPattern = regexp.MustCompile(`^(?i)(Cluster|Parent|Account|User|QOS)\s*-\s*(?:'([^']*)'|"([^"]*)"|([^:]*))`)
+	headPattern = lazyregexp.New(`^(?i)(Cluster|Parent|Account|User|QOS)\s*-\s*(?:'([^']*)'|"([^"]*)"|([^:]*))`)
 	// keyPattern begins an option. Values may have colons: "gres/gpu:h100=2", "1:00:00".
-	keyPattern    = regexp.MustCompile(`^\s*:\s*([A-Za-z]+)([+-]?)=`)
-	quotedPattern = regexp.MustCompile(`^(?:'([^']*)'|"([^"]*)")`)
+	keyPattern    = lazyregexp.New(`^\s*:\s*([A-Za-z]+)([+-]?)=`)
+	quotedPattern = lazyregexp.New(`^(?:'([^']*)'|"([^"]*)")`)
 )
 
 // Option is KEY=VALUE. The sign of "KEY+=VALUE" is the first character of Value.

@@ -3,13 +3,13 @@ package outer
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
@@ -50,7 +50,7 @@ func Adapt(ctx context.Context, s *session.Session, table *option.Table) {
 	}
 }
 
-var featureName = regexp.MustCompile(`(?:^|[&|,(\[])([^&|,()\[\]*]+)`)
+var featureName = lazyregexp.New(`(?:^|[&|,(\[])([^&|,()\[\]*]+)`)
 
 // keepOwn returns an option's value without the names that the cluster does not have. A malformed value is left to its parser.
 func keepOwn(name, text string, has func(kind, string) bool) string {
@@ -121,7 +121,7 @@ func keepOwnResource(item string, has func(kind, string) bool) string {
 	return ""
 }
 
-var patternField = regexp.MustCompile(`%\d?.`)
+var patternField = lazyregexp.New(`%\d?.`)
 
 // AdaptMainScript drops, from the merged options of a job with MainScript, what Slurm has already done for that job.
 func AdaptMainScript(table *option.Table, set *option.Set) error {

@@ -1,11 +1,11 @@
 package outer
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // Variable is set inside the cluster. It lists the options of the site's plugins, with "=" after each that needs a value.
@@ -30,7 +30,7 @@ var (
 	}
 )
 
-var helpLine = regexp.MustCompile(`(?m)^ {1,8}--([\w.-]+)(?:=(\S*))?`)
+var helpLine = lazyregexp.New(`(?m)^ {1,8}--([\w.-]+)(?:=(\S*))?`)
 
 // ListPluginOptions returns the words for Variable from the help of Slurm's sbatch or srun.
 func ListPluginOptions(help string) (words []string) {

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/scriptcheck"
@@ -19,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/request"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -274,4 +274,4 @@ func readAll(from io.Reader) ([]byte, error) {
 }
 
 // autoResumedStep matches --auto-resume=1 among the options of a script's srun, as SageMaker HyperPod has it. The job needs the option before it starts.
-var autoResumedStep = regexp.MustCompile(`(?m)^[^#\n]*\bsrun(([ \t]|\\\r?\n)+(-\w[ \t]+[^-\s]\S*|["$-]\S*))*([ \t]|\\\r?\n)+--auto-resume=1\b`)
+var autoResumedStep = lazyregexp.New(`(?m)^[^#\n]*\bsrun(([ \t]|\\\r?\n)+(-\w[ \t]+[^-\s]\S*|["$-]\S*))*([ \t]|\\\r?\n)+--auto-resume=1\b`)

@@ -2,7 +2,6 @@ package slurmimport
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -11,13 +10,14 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // fairshareParent is how a dump writes Fairshare=parent.
 const fairshareParent = "2147483647"
 
-var validName = regexp.MustCompile(`^[\w.-]{1,64}$`)
+var validName = lazyregexp.New(`^[\w.-]{1,64}$`)
 
 func isValidName(name string) bool { return validName.MatchString(name) }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -152,7 +152,7 @@ func (im *importer) membersOf(p *apiv1.Partition) []string {
 }
 
 // countedList matches the first list of "n[1-8]:2,m[1-4],big", with its count if it has one.
-var countedList = regexp.MustCompile(`^([^:]+)(?::(\d+))?,?`)
+var countedList = lazyregexp.New(`^([^:]+)(?::(\d+))?,?`)
 
 // readSuspendExclusions returns the nodes that Slurm never suspends.
 func (im *importer) readSuspendExclusions() map[string]bool {

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // maxIncludes bounds the files that are read, because files that include each other twice multiply.
@@ -114,11 +114,11 @@ func stripComment(line string) string {
 }
 
 var (
-	includeLine = regexp.MustCompile(`(?i)^\s*include\s+([^=\s].*?)\s*$`)
-	keyAndEqual = regexp.MustCompile(`^\s*([\w.]+)\s*=`)
-	fieldValue  = regexp.MustCompile(`^\s*(?:"([^"]*)"|(\S*))`)
+	includeLine = lazyregexp.New(`(?i)^\s*include\s+([^=\s].*?)\s*$`)
+	keyAndEqual = lazyregexp.New(`^\s*([\w.]+)\s*=`)
+	fieldValue  = lazyregexp.New(`^\s*(?:"([^"]*)"|(\S*))`)
 	// nextKey follows a key whose value is empty, as in "Nodes= Default=NO".
-	nextKey = regexp.MustCompile(`^\s+[A-Z]\w*=`)
+	nextKey = lazyregexp.New(`^\s+[A-Z]\w*=`)
 )
 
 // readConf reads a file in the syntax of slurm.conf, with the files that it includes.

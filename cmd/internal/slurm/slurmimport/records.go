@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -47,7 +48,7 @@ func ReadUsage(text string, scale float64) ([]*apiv1.Usage, error) {
 }
 
 // reservationKey begins a KEY=VALUE. A comment may have blanks, so a value ends only at the next key.
-var reservationKey = regexp.MustCompile(`(?:^|\s)([A-Z][A-Za-z]+)=`)
+var reservationKey = lazyregexp.New(`(?:^|\s)([A-Z][A-Za-z]+)=`)
 
 // describedKeys say what Slurm has made of a reservation, or repeat another key.
 var describedKeys = []string{"Duration", "State", "TRES", "NodeName", "CoreIDs"}

@@ -2,10 +2,10 @@ package slurmimport
 
 import (
 	"cmp"
-	"regexp"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // schedulerOptions says what Muster does in place of options that change what happens to jobs.
@@ -15,7 +15,7 @@ var schedulerOptions = map[string]string{
 }
 
 // tuningOption matches the options that only decide how often and how long Slurm's scheduler runs.
-var tuningOption = regexp.MustCompile(`^(bf_(continue|interval|max_.*|resolution|window.*|yield_.*|node_space_size|running_job_reserve)|` +
+var tuningOption = lazyregexp.New(`^(bf_(continue|interval|max_.*|resolution|window.*|yield_.*|node_space_size|running_job_reserve)|` +
 	`sched_(interval|m.*)|(default_queue|partition_job)_depth|batch_sched_delay|build_queue_timeout|defer(_batch)?|max_(rpc_cnt|sched_time))$`)
 
 // convertSchedulerParameters gives one note to all tuning options, and one to each other option.

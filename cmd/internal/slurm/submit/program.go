@@ -2,13 +2,14 @@ package submit
 
 import (
 	"os"
-	"regexp"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 var (
-	assignment = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*=`)
+	assignment = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*=`)
 	// quotedCommand is a program with an option or an assignment in the same word.
-	quotedCommand = regexp.MustCompile(`\s(--?[A-Za-z]|\S+=)`)
+	quotedCommand = lazyregexp.New(`\s(--?[A-Za-z]|\S+=)`)
 )
 
 // CheckProgram refuses a command's first word if a slip has put a variable or arguments there. Such a command cannot start, and

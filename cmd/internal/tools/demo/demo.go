@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/tools/dev"
 	"github.com/muster-hpc/muster/cmd/internal/tools/plot"
 	"github.com/muster-hpc/muster/ops/host/wake"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -157,7 +157,7 @@ func (s *show) down() error {
 	return s.cluster.Down()
 }
 
-var submitted = regexp.MustCompile(`^Submitted batch job (\d+)\n$`)
+var submitted = lazyregexp.New(`^Submitted batch job (\d+)\n$`)
 
 // submit hands the script to sbatch and waits until the model trains.
 func (s *show) submit(ctx context.Context, steps int) error {

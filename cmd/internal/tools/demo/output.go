@@ -3,16 +3,16 @@ package demo
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"strconv"
 
 	"github.com/muster-hpc/muster/cmd/internal/tools/plot"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 var (
-	stepLine     = regexp.MustCompile(`(?m)^step (\d+) loss (\S+)$`)
-	resumeLine   = regexp.MustCompile(`(?m)^resumed from .* at step (\d+)\n`)
-	accuracyLine = regexp.MustCompile(`(?m)^accuracy (\S+) on (\d+) images`)
+	stepLine     = lazyregexp.New(`(?m)^step (\d+) loss (\S+)$`)
+	resumeLine   = lazyregexp.New(`(?m)^resumed from .* at step (\d+)\n`)
+	accuracyLine = lazyregexp.New(`(?m)^accuracy (\S+) on (\d+) images`)
 )
 
 // output is what the job has written so far.

@@ -7,10 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	"github.com/muster-hpc/muster/sched/simulate"
 	"github.com/muster-hpc/muster/sched/simulate/trace"
 )
@@ -71,13 +71,13 @@ func (h *sacctHeader) check() error {
 	return nil
 }
 
-var momentShape = regexp.MustCompile(`^(\d{4}-\d\d-\d\d.*|\d{9,}|Unknown|None)$`)
+var momentShape = lazyregexp.New(`^(\d{4}-\d\d-\d\d.*|\d{9,}|Unknown|None)$`)
 
 // columnShapes tell where the columns of a record with surplus fields lie.
-var columnShapes = map[string]*regexp.Regexp{
+var columnShapes = map[string]*lazyregexp.Regexp{
 	"jobid": sacctID, "submit": momentShape, "eligible": momentShape, "start": momentShape, "end": momentShape,
-	"elapsed": regexp.MustCompile(`^[\d:-]+$`), "alloctres": regexp.MustCompile(`^$|=`), "uid": regexp.MustCompile(`^\d*$`),
-	"timelimit": regexp.MustCompile(`^([\d:-]+:\d\d|UNLIMITED|Partition_Limit|INVALID|)$`),
+	"elapsed": lazyregexp.New(`^[\d:-]+$`), "alloctres": lazyregexp.New(`^$|=`), "uid": lazyregexp.New(`^\d*$`),
+	"timelimit": lazyregexp.New(`^([\d:-]+:\d\d|UNLIMITED|Partition_Limit|INVALID|)$`),
 }
 
 func (h *sacctHeader) parse(fields []string) (sacctJob, error) {

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/sched/simulate"
 	"github.com/muster-hpc/muster/sched/simulate/trace"
@@ -47,7 +47,7 @@ func (r sacctRow) get(names ...string) string {
 	return ""
 }
 
-var sacctID = regexp.MustCompile(`^\d+([_+][^.]+)?(\..+)?$`)
+var sacctID = lazyregexp.New(`^\d+([_+][^.]+)?(\..+)?$`)
 
 func (r sacctRow) parse() (j sacctJob, err error) {
 	j = sacctJob{id: r.get("jobid", "jobidraw"), user: r.get("user", "uid"), account: r.get("account"), partition: r.get("partition")}

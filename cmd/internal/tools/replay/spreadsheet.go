@@ -3,17 +3,17 @@ package replay
 import (
 	"fmt"
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // A spreadsheet stores a date as the days since 1900, and a time below a day as a fraction. sacct writes neither.
 var (
-	spreadsheetDate = regexp.MustCompile(`^[3-7]\d{4}([.,]\d+)?$`)
-	spreadsheetSpan = regexp.MustCompile(`^(0|0[.,]\d+|\d([.,]\d+)?[eE]-\d+)$`)
+	spreadsheetDate = lazyregexp.New(`^[3-7]\d{4}([.,]\d+)?$`)
+	spreadsheetSpan = lazyregexp.New(`^(0|0[.,]\d+|\d([.,]\d+)?[eE]-\d+)$`)
 )
 
 // daysBefore1970 is a spreadsheet's number for 1970-01-01.

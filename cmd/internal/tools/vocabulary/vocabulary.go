@@ -2,18 +2,19 @@ package vocabulary
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
+
+	"github.com/muster-hpc/muster/proto/lazyregexp"
 )
 
 // term is a private term and its standard replacement.
 type term struct {
-	private  *regexp.Regexp
+	private  *lazyregexp.Regexp
 	standard string
 }
 
 func newTerm(pattern, standard string) term {
-	return term{regexp.MustCompile(`(?i)\b(` + pattern + `)(\b|$)`), standard}
+	return term{lazyregexp.New(`(?i)\b(` + pattern + `)(\b|$)`), standard}
 }
 
 // terms leaves out words that also have a standard meaning in Muster's messages, such as "window" (fence window).
@@ -38,7 +39,7 @@ var terms = []term{
 
 // released matches what scripts may depend on: a value of "muster simulate --planner" as its help and errors name it, and a
 // column header of "muster plan drain".
-var released = regexp.MustCompile(`promises( \(conservative|, easy|"\))|BEGINS AGAIN`)
+var released = lazyregexp.New(`promises( \(conservative|, easy|"\))|BEGINS AGAIN`)
 
 // Check returns an error that names the first private term in text and its replacement.
 func Check(text string) error {
