@@ -14,54 +14,76 @@ const maxDepth = 16
 
 // Unmarshal is proto.Unmarshal for a message that is empty.
 func Unmarshal(data []byte, message proto.Message) error {
-	return (&decoder{}).decode(data, reflect.ValueOf(message))
+	return (&decoder{}).decode(data, reflect.ValueOf(message), &field{})
 }
 
 // UnmarshalShared is Unmarshal for a message that will only be read. Where a field has the same sub-message as at its previous
 // occurrence, both point to one copy. Neighbouring jobs of a listing mostly have the same owner and request.
 func UnmarshalShared(data []byte, message proto.Message) error {
-	return (&decoder{shares: true}).decode(data, reflect.ValueOf(message))
+	return (&decoder{shares: true}).decode(data, reflect.ValueOf(message), &field{})
 }
 
 // decoder remembers the fields of the types that it has met. Its methods return false for what the library must decode.
 type decoder struct {
 	shares bool
 	depth  int
-	types  map[reflect.Type]fieldTable
+	types  map[reflect.Type]*fieldTable
 }
 
-// fieldTable has the fields that this codec handles, by number.
-type fieldTable map[protowire.Number]*field
+// fieldTable has the fields that this codec handles.
+type fieldTable struct {
+	fields []field
+	// places has each field's place in fields, from 1, by its number. Hashing the number would be a sixth of all decoding.
+	places []uint16
+}
+
+func (t *fieldTable) find(number protowire.Number) *field {
+	if number < 0 || int(number) >= len(t.places) || t.places[number] == 0 {
+		return nil
+	}
+	return &t.fields[t.places[number]-1]
+}
 
 type field struct {
 	fieldTag
 	index int
+	// inner is the table of the field's messages, once one was met.
+	inner *fieldTable
 	// previous is the sub-message of the field's last occurrence, and previousData its encoding.
 	previous     reflect.Value
 	previousData []byte
 }
 
-func (d *decoder) fieldsOf(t reflect.Type) fieldTable {
-	if fields, known := d.types[t]; known {
-		return fields
+func (d *decoder) fieldsOf(t reflect.Type) *fieldTable {
+	if table, known := d.types[t]; known {
+		return table
 	}
-	fields := make(fieldTable, t.NumField())
+	table := &fieldTable{fields: make([]field, 0, t.NumField())}
+	var highest protowire.Number
 	for i := range t.NumField() {
 		if tag, ok := parseTag(t.Field(i)); ok {
-			fields[tag.number] = &field{fieldTag: tag, index: i}
+			table.fields = append(table.fields, field{fieldTag: tag, index: i})
+			highest = max(highest, tag.number)
 		}
 	}
-	if d.types == nil {
-		d.types = map[reflect.Type]fieldTable{}
+	table.places = make([]uint16, highest+1)
+	for i, f := range table.fields {
+		table.places[f.number] = uint16(i + 1)
 	}
-	d.types[t] = fields
-	return fields
+	if d.types == nil {
+		d.types = map[reflect.Type]*fieldTable{}
+	}
+	d.types[t] = table
+	return table
 }
 
-// decode fills the empty message that pointer points to.
-func (d *decoder) decode(data []byte, pointer reflect.Value) error {
+// decode fills the empty message that pointer points to, which is a value of the field f.
+func (d *decoder) decode(data []byte, pointer reflect.Value, f *field) error {
+	if f.inner == nil {
+		f.inner = d.fieldsOf(pointer.Type().Elem())
+	}
 	d.depth++
-	isDecoded := d.depth <= maxDepth && d.decodeFields(data, pointer.Elem())
+	isDecoded := d.depth <= maxDepth && d.decodeFields(data, pointer.Elem(), f.inner)
 	d.depth--
 	if isDecoded {
 		return nil
@@ -69,11 +91,10 @@ func (d *decoder) decode(data []byte, pointer reflect.Value) error {
 	return proto.Unmarshal(data, pointer.Interface().(proto.Message)) // resets the message first
 }
 
-func (d *decoder) decodeFields(data []byte, message reflect.Value) bool {
-	fields := d.fieldsOf(message.Type())
+func (d *decoder) decodeFields(data []byte, message reflect.Value, table *fieldTable) bool {
 	for len(data) > 0 {
 		number, wireType, tagSize := protowire.ConsumeTag(data)
-		f := fields[number]
+		f := table.find(number)
 		if tagSize < 0 || f == nil {
 			return false
 		}
@@ -120,7 +141,7 @@ func (d *decoder) decodeDelimited(content []byte, f *field, target reflect.Value
 	}
 	switch value := nextValue(target); value.Kind() {
 	case reflect.Struct:
-		return d.decode(content, value.Addr()) == nil
+		return d.decode(content, value.Addr(), f) == nil
 	case reflect.String:
 		value.SetString(string(content))
 		return utf8.Valid(content)
@@ -137,7 +158,7 @@ func (d *decoder) decodeSubMessage(content []byte, f *field, target reflect.Valu
 	isRepeat := d.shares && f.previous.IsValid() && bytes.Equal(content, f.previousData)
 	if !isRepeat {
 		message := reflect.New(target.Type().Elem())
-		if d.decode(content, message) != nil {
+		if d.decode(content, message, f) != nil {
 			return false
 		}
 		f.previous, f.previousData = message, content
