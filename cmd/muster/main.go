@@ -11,6 +11,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/muster-hpc/muster/checkpoint/store"
+	"github.com/muster-hpc/muster/cmd/internal/firstgc"
 	"github.com/muster-hpc/muster/cmd/muster/internal/access"
 	"github.com/muster-hpc/muster/cmd/muster/internal/admin"
 	"github.com/muster-hpc/muster/cmd/muster/internal/backups"
@@ -35,6 +36,7 @@ import (
 func main() {
 	store.Main() // does not return in the child process that looks at checkpoints
 	replica.CheckFilesMain()
+	firstgc.Postpone()
 	clustertime.Inherit(agentsocket.DefaultPath())
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	a := &cli.App{In: os.Stdin, Out: os.Stdout, ErrOut: os.Stderr, Colour: term.IsTerminal(int(os.Stdout.Fd())) && os.Getenv("NO_COLOR") == ""}

@@ -29,9 +29,12 @@ func Names(jobs []*apiv1.Job) map[uint32]string {
 
 // NameOf is Name for the id of a record, that of its array or 0, and its indexes.
 func NameOf(id, array uint32, elements string) string {
+	if array == 0 {
+		return strconv.FormatUint(uint64(id), 10)
+	}
 	set, err := indexes.Read(elements)
 	switch {
-	case array == 0 || err != nil:
+	case err != nil:
 		return fmt.Sprint(id)
 	case set.Count() == 1:
 		return fmt.Sprintf("%d_%s", array, set.String())

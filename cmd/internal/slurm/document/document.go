@@ -7,9 +7,7 @@
 package document
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -46,41 +44,6 @@ type Pair struct {
 // Object is a JSON object whose members keep their order.
 type Object []Pair
 
-// MarshalJSON writes the members in order.
-func (o Object) MarshalJSON() ([]byte, error) {
-	var b bytes.Buffer
-	b.WriteByte('{')
-	for i, pair := range o {
-		if i > 0 {
-			b.WriteByte(',')
-		}
-		key, err := json.Marshal(pair.Key)
-		if err != nil {
-			return nil, err
-		}
-		b.Write(key)
-		b.WriteByte(':')
-		text, err := marshal(pair.Value)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", pair.Key, err)
-		}
-		b.Write(text)
-	}
-	b.WriteByte('}')
-	return b.Bytes(), nil
-}
-
-// marshal is json.Marshal that leaves "<" and "&" alone.
-func marshal(v any) ([]byte, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(v); err != nil {
-		return nil, err
-	}
-	return bytes.TrimRight(b.Bytes(), "\n"), nil
-}
-
 // Number is a number that is set.
 func Number(n any) Object { return Object{{"set", true}, {"infinite", false}, {"number", n}} }
 
@@ -114,8 +77,15 @@ func List(words ...string) []string {
 	return words
 }
 
+// Receiver is a standard output that takes the body of a document instead of its text.
+type Receiver interface{ Receive(body Object) }
+
 // Print writes a document: the body's members, then meta, errors and warnings. It returns the exit code.
 func Print(s *session.Session, cluster string, body Object) int {
+	if receiver, ok := s.Stdout.(Receiver); ok {
+		receiver.Receive(body)
+		return 0
+	}
 	parser, api := cmp.Or(s.Parser, Parser), "slurm"
 	if s.Program == "sacct" || s.Program == "sacctmgr" {
 		api = "slurmdb"
@@ -135,21 +105,9 @@ func Print(s *session.Session, cluster string, body Object) int {
 		{"errors", List()},
 		{"warnings", List()},
 	}...)
-	text, err := marshal(document)
+	err := Style{Version: parser, API: api, Indent: !strings.EqualFold(s.Get("SLURM_JSON"), "compact")}.Write(s.Stdout, document)
 	if err == nil {
-		text, err = Convert(text, parser, api)
-	}
-	if err == nil {
-		var out bytes.Buffer
-		if strings.EqualFold(s.Get("SLURM_JSON"), "compact") {
-			out.Write(text)
-		} else {
-			err = json.Indent(&out, text, "", "  ")
-		}
-		if err == nil {
-			out.WriteByte('\n')
-			_, err = s.Stdout.Write(out.Bytes())
-		}
+		_, err = fmt.Fprintln(s.Stdout)
 	}
 	if err != nil {
 		s.Errorf("cannot write the JSON: %v", err)

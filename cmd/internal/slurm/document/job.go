@@ -4,24 +4,15 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/cmd/internal/spool"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// WriteJobs prints a document of jobs.
-func WriteJobs(s *session.Session, rows []*record.Row, view *record.View) int {
-	jobs := make([]Object, 0, len(rows))
-	for _, r := range rows {
-		jobs = append(jobs, Job(r, nil))
-	}
-	return Print(s, view.Cluster, Jobs(jobs, view.Now))
-}
-
 // Jobs is the body of a document of jobs.
-func Jobs(jobs []Object, now time.Time) Object {
-	return Object{{"jobs", jobs}, {"last_backfill", Moment(time.Time{})}, {"last_update", Moment(now)}}
+func Jobs(jobs *spool.Records, now time.Time) Object {
+	return Object{{"jobs", Spooled(jobs)}, {"last_backfill", Moment(time.Time{})}, {"last_update", Moment(now)}}
 }
 
 // Exit writes how something ended.

@@ -7,19 +7,17 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/cmd/internal/spool"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // Steps is the body of a document of running steps.
-func Steps(rows []*record.Row, view *record.View) Object {
-	objects := make([]Object, len(rows))
-	for i, r := range rows {
-		objects[i] = runningStep(r)
-	}
-	return Object{{"steps", objects}, {"last_update", Moment(view.Now)}}
+func Steps(steps *spool.Records, view *record.View) Object {
+	return Object{{"steps", Spooled(steps)}, {"last_update", Moment(view.Now)}}
 }
 
-func runningStep(r *record.Row) Object {
+// Step writes a running step.
+func Step(r *record.Row) Object {
 	step, spec := r.Step, r.Step.GetSpec()
 	ask := spec.GetResources()
 	cpus, tres := record.StepDevices(step)

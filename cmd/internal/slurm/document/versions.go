@@ -83,17 +83,21 @@ func stepOfWholeJob(job members) json.RawMessage {
 
 // Convert rewrites the value at path from v0.0.42 to a version. It decodes only the values that have differences.
 func Convert(text json.RawMessage, version, path string) (json.RawMessage, error) {
-	hasDifferences := slices.ContainsFunc(differences, func(d difference) bool {
-		rest, hasPrefix := strings.CutPrefix(d.object, path)
-		return hasPrefix && (rest == "" || rest[0] == '.') && slices.Contains(d.versions, version)
-	})
 	switch {
-	case hasDifferences && bytes.HasPrefix(text, []byte("[")):
+	case !hasDifferences(version, path):
+	case bytes.HasPrefix(text, []byte("[")):
 		return convertList(text, version, path)
-	case hasDifferences && bytes.HasPrefix(text, []byte("{")):
+	case bytes.HasPrefix(text, []byte("{")):
 		return convertObject(text, version, path)
 	}
 	return text, nil
+}
+
+func hasDifferences(version, path string) bool {
+	return slices.ContainsFunc(differences, func(d difference) bool {
+		rest, hasPrefix := strings.CutPrefix(d.object, path)
+		return hasPrefix && (rest == "" || rest[0] == '.') && slices.Contains(d.versions, version)
+	})
 }
 
 func convertList(text json.RawMessage, version, path string) (_ json.RawMessage, err error) {

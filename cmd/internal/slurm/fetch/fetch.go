@@ -31,6 +31,9 @@ const MinJobAge = 300 * time.Second
 // pageSize is how many jobs are asked for at once; the server's default.
 const pageSize = 10_000
 
+// detailedPageSize applies unless jobs are brief. With its steps, such a page takes about 25 MB once it is decoded.
+const detailedPageSize = 5000
+
 // Listing is what ListJobs returned.
 type Listing struct {
 	// Jobs by id.
@@ -39,28 +42,45 @@ type Listing struct {
 	Steps []*apiv1.Step
 	// Now is the state time of the first page.
 	Now time.Time
-	// Info is how fresh the first page is.
-	Info *apiv1.ReadInfo
 }
 
-// Jobs reads all pages of a listing.
+// Jobs reads all pages of a listing, and keeps them. A listing that may have the whole queue needs EachPage.
 func Jobs(ctx context.Context, cluster session.Cluster, request *apiv1.ListJobsRequest) (*Listing, error) {
-	listing := &Listing{}
-	request.Page = &apiv1.Page{Size: pageSize}
-	for {
-		answer, err := cluster.Jobs().ListJobs(ctx, request)
+	all := &Listing{}
+	err := EachPage(ctx, cluster, request, func(page *Listing) error {
+		all.Jobs, all.Steps, all.Now = append(all.Jobs, page.Jobs...), append(all.Steps, page.Steps...), page.Now
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// EachPage calls visit for each page of a listing, which has at least one. A page has all listed steps of its jobs.
+func EachPage(ctx context.Context, cluster session.Cluster, request *apiv1.ListJobsRequest, visit func(*Listing) error) error {
+	return visitPages(request, visit, func() (*apiv1.ListJobsResponse, error) { return cluster.Jobs().ListJobs(ctx, request) })
+}
+
+func visitPages(request *apiv1.ListJobsRequest, visit func(*Listing) error, ask func() (*apiv1.ListJobsResponse, error)) error {
+	size := uint32(detailedPageSize)
+	if request.Brief {
+		size = pageSize
+	}
+	var now time.Time
+	for token := ""; ; {
+		request.Page = &apiv1.Page{Size: size, Token: token}
+		answer, err := ask()
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if listing.Now.IsZero() {
-			listing.Now, listing.Info = StateTime(answer.GetInfo()), answer.GetInfo()
+		if token == "" {
+			now = StateTime(answer.GetInfo())
 		}
-		listing.Jobs = append(listing.Jobs, answer.GetJobs()...)
-		listing.Steps = append(listing.Steps, answer.GetSteps()...)
-		if answer.GetNextToken() == "" {
-			return listing, nil
+		token = answer.GetNextToken()
+		if err := visit(&Listing{Jobs: answer.GetJobs(), Steps: answer.GetSteps(), Now: now}); err != nil || token == "" {
+			return err
 		}
-		request.Page = &apiv1.Page{Size: pageSize, Token: answer.GetNextToken()}
 	}
 }
 
@@ -148,19 +168,21 @@ type Nodes struct {
 // stale asks for what the answering controller has, however old.
 var stale = &apiv1.ReadOptions{Consistency: apiv1.ReadConsistency_READ_CONSISTENCY_STALE}
 
-// JobsOrStale is Jobs; without a quorum it returns what a controller has and says on stderr how old that is.
-func JobsOrStale(ctx context.Context, cluster session.Cluster, request *apiv1.ListJobsRequest, stderr io.Writer) (*Listing, error) {
-	listing, err := Jobs(ctx, cluster, request)
-	if errdetail.Reason(err) != errdetail.ReasonNoQuorum {
-		return listing, err
-	}
-	request.Read = stale
-	old, again := Jobs(ctx, cluster, request)
-	if again != nil || errdetail.IsSnapshotOnly(old.Info) {
-		return nil, err
-	}
-	fmt.Fprintln(stderr, errdetail.AsOf(old.Info, err))
-	return old, nil
+// EachPageOrStale is EachPage; without a quorum it goes on with what a controller has, and says on stderr how old that is.
+func EachPageOrStale(ctx context.Context, cluster session.Cluster, request *apiv1.ListJobsRequest, stderr io.Writer, visit func(*Listing) error) error {
+	return visitPages(request, visit, func() (*apiv1.ListJobsResponse, error) {
+		answer, err := cluster.Jobs().ListJobs(ctx, request)
+		if errdetail.Reason(err) != errdetail.ReasonNoQuorum {
+			return answer, err
+		}
+		request.Read = stale
+		old, again := cluster.Jobs().ListJobs(ctx, request)
+		if again != nil || errdetail.IsSnapshotOnly(old.Info) {
+			return nil, err
+		}
+		fmt.Fprintln(stderr, errdetail.AsOf(old.Info, err))
+		return old, nil
+	})
 }
 
 // ListNodesOrStale is ListNodes; without a quorum it returns what a controller has and says on stderr how old that is.

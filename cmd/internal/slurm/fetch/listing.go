@@ -21,17 +21,21 @@ func NewView(s *session.Session, cluster session.Cluster) *record.View {
 	return view
 }
 
-// AddPartitionNodes fills View.Maintenance and View.Partitions. Reservations and nodes are read only if one of the jobs needs them.
+// AddPartitionNodes fills View.Maintenance and View.Partitions. Reservations and nodes are read only if one of the jobs needs them,
+// and the view does not have them from an earlier page.
 func AddPartitionNodes(ctx context.Context, cluster session.Cluster, view *record.View, jobs []*apiv1.Job, read *apiv1.ReadOptions) error {
-	if slices.ContainsFunc(jobs, record.WaitsForSharedNodes) {
+	if len(view.Maintenance) == 0 && slices.ContainsFunc(jobs, record.WaitsForSharedNodes) {
 		// They only refine a reason, so a failure must not fail the listing.
 		listed, _ := cluster.Reservations().ListReservations(ctx, &apiv1.ListReservationsRequest{Read: read})
 		view.Maintenance = slices.DeleteFunc(listed.GetReservations(), func(r *apiv1.Reservation) bool { return !r.Maintenance })
+		if len(view.Maintenance) > 0 {
+			view.Partitions = nil // they were summarized without
+		}
 	}
 	needsNodes := func(job *apiv1.Job) bool {
 		return record.NeedsPartitionNodes(job) || (&record.Row{Job: job, View: view}).RunsInto(view.Maintenance)
 	}
-	if !slices.ContainsFunc(jobs, needsNodes) {
+	if view.Partitions != nil || !slices.ContainsFunc(jobs, needsNodes) {
 		return nil
 	}
 	answer, err := cluster.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Read: read})

@@ -13,7 +13,7 @@ import (
 
 // AddDefaultMemory fills View.DefaultMemoryPerCPU. Partitions are read only if one of the jobs waits for their default.
 func AddDefaultMemory(ctx context.Context, cluster session.Cluster, view *record.View, jobs []*apiv1.Job, read *apiv1.ReadOptions) error {
-	if !slices.ContainsFunc(jobs, record.AwaitsDefaultMemory) {
+	if view.DefaultMemoryPerCPU != nil || !slices.ContainsFunc(jobs, record.AwaitsDefaultMemory) {
 		return nil
 	}
 	answer, err := cluster.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{Read: read})

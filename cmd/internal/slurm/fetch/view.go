@@ -69,7 +69,8 @@ func magnets(ctx context.Context, cluster session.Cluster, read *apiv1.ReadOptio
 			hosts, anywhere = append(hosts, names...), anywhere || r.GetFlex()
 		}
 	}
+	reserved := record.NewNodeSet(hosts)
 	return func(r *record.Row) bool {
-		return !value.Ended(r.Job.GetStatus().GetState()) && (anywhere || len(hosts) > 0 && r.OnNodes(hosts))
+		return !value.Ended(r.Job.GetStatus().GetState()) && (anywhere || len(hosts) > 0 && r.OnNodes(reserved))
 	}, nil
 }

@@ -1,7 +1,6 @@
 package format
 
 import (
-	"bufio"
 	"fmt"
 	"io"
 	"slices"
@@ -82,17 +81,29 @@ func find[T any](fields []Named[T], name string) int {
 
 // Write prints the header and the rows.
 func (l *List[T]) Write(to io.Writer, rows []T) error {
-	out := bufio.NewWriter(to)
-	if l.header {
-		l.put(out, l.heading)
-		if l.delimiter == "" {
-			l.put(out, func(f Named[T]) string { return strings.Repeat("-", max(f.Width, -f.Width)) })
-		}
-	}
+	text := l.AppendHeader(nil)
 	for _, row := range rows {
-		l.put(out, func(f Named[T]) string { return notation.Printable(f.Value(row)) })
+		text = l.AppendRow(text, row)
 	}
-	return out.Flush()
+	_, err := to.Write(text)
+	return err
+}
+
+// AppendHeader appends the header's lines, if the list has any.
+func (l *List[T]) AppendHeader(to []byte) []byte {
+	if !l.header {
+		return to
+	}
+	to = l.appendLine(to, l.heading)
+	if l.delimiter == "" {
+		to = l.appendLine(to, func(f Named[T]) string { return strings.Repeat("-", max(f.Width, -f.Width)) })
+	}
+	return to
+}
+
+// AppendRow appends a row's line.
+func (l *List[T]) AppendRow(to []byte, row T) []byte {
+	return l.appendLine(to, func(f Named[T]) string { return notation.Printable(f.Value(row)) })
 }
 
 // heading cuts a column's name to its width. Only values get a "+".
@@ -103,23 +114,22 @@ func (l *List[T]) heading(f Named[T]) string {
 	return f.Name[:min(len(f.Name), max(f.Width, -f.Width))]
 }
 
-func (l *List[T]) put(out *bufio.Writer, text func(Named[T]) string) {
+func (l *List[T]) appendLine(to []byte, text func(Named[T]) string) []byte {
 	for i, f := range l.columns {
 		if l.delimiter == "" {
-			out.WriteString(pad(text(f), f.Width)) // errors of a bufio.Writer come back from Flush
-			out.WriteByte(' ')
+			to = append(append(to, pad(text(f), f.Width)...), ' ')
 			continue
 		}
 		if i+1 < len(l.columns) {
-			out.WriteString(escapeDelimiter(f.Name, text(f), l.delimiter))
+			to = append(to, escapeDelimiter(f.Name, text(f), l.delimiter)...)
 		} else { // nothing follows that the text could shift
-			out.WriteString(text(f))
+			to = append(to, text(f)...)
 		}
 		if l.trailing || i+1 < len(l.columns) {
-			out.WriteString(l.delimiter)
+			to = append(to, l.delimiter...)
 		}
 	}
-	out.WriteByte('\n')
+	return append(to, '\n')
 }
 
 // pad puts text into a field; what is too wide ends with "+".

@@ -263,19 +263,10 @@ func gresText(n *apiv1.Node, index string, wanted func(int) bool) string {
 
 // Members returns the nodes of a partition in natural order of their names.
 func Members(p *apiv1.Partition, nodes []*apiv1.Node) []*apiv1.Node {
-	var names map[string]bool
-	if !strings.EqualFold(p.GetNodes(), "ALL") {
-		names = map[string]bool{}
-		list, err := notation.Expand(p.GetNodes())
-		if err == nil {
-			for _, name := range list {
-				names[name] = true
-			}
-		}
-	}
+	contains := membershipTest(p)
 	var members []*apiv1.Node
 	for _, n := range nodes {
-		if names == nil || names[n.GetSpec().GetName()] {
+		if contains(n) {
 			members = append(members, n)
 		}
 	}
@@ -283,6 +274,30 @@ func Members(p *apiv1.Partition, nodes []*apiv1.Node) []*apiv1.Node {
 		return notation.Compare(a.GetSpec().GetName(), b.GetSpec().GetName())
 	})
 	return members
+}
+
+// PartitionsByNode names the partitions of each node, by the node's name and in the order of the partitions.
+func PartitionsByNode(partitions []*apiv1.Partition, nodes []*apiv1.Node) map[string][]string {
+	found := make(map[string][]string, len(nodes))
+	for _, p := range partitions {
+		contains := membershipTest(p)
+		for _, n := range nodes {
+			if name := n.GetSpec().GetName(); contains(n) && !slices.Contains(found[name], p.GetName()) { // a node may be listed twice
+				found[name] = append(found[name], p.GetName())
+			}
+		}
+	}
+	return found
+}
+
+// membershipTest expands a partition's host list, once for all nodes.
+func membershipTest(p *apiv1.Partition) func(*apiv1.Node) bool {
+	if strings.EqualFold(p.GetNodes(), "ALL") {
+		return func(*apiv1.Node) bool { return true }
+	}
+	list, _ := notation.Expand(p.GetNodes()) // the controllers have checked the list
+	names := NewNodeSet(list)
+	return func(n *apiv1.Node) bool { return names[n.GetSpec().GetName()] }
 }
 
 // NodeNames folds the names of nodes.

@@ -25,7 +25,7 @@ func (r *Row) InPartition(names []string) bool {
 
 // OnNodes tells whether the row's present or last nodes include one of these. No names are any.
 // The API's filter is wider: it also takes a job that had the node in an earlier attempt.
-func (r *Row) OnNodes(names []string) bool {
+func (r *Row) OnNodes(names NodeSet) bool {
 	if len(names) == 0 {
 		return true
 	}
@@ -34,7 +34,7 @@ func (r *Row) OnNodes(names []string) bool {
 		list = status.GetNodeList()
 	}
 	hosts, err := notation.Expand(list)
-	return err == nil && overlap(hosts, names)
+	return err == nil && slices.ContainsFunc(hosts, func(host string) bool { return names[host] })
 }
 
 func among(list string, names []string) bool {
@@ -43,4 +43,19 @@ func among(list string, names []string) bool {
 
 func overlap(a, b []string) bool {
 	return slices.ContainsFunc(a, func(name string) bool { return slices.Contains(b, name) })
+}
+
+// NodeSet has names of nodes.
+type NodeSet map[string]bool
+
+// NewNodeSet returns nil for a nil list.
+func NewNodeSet(names []string) NodeSet {
+	if names == nil {
+		return nil
+	}
+	set := make(NodeSet, len(names))
+	for _, name := range names {
+		set[name] = true
+	}
+	return set
 }

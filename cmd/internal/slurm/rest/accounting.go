@@ -2,7 +2,6 @@ package rest
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -86,11 +85,12 @@ func showAccountingJob(ctx context.Context, c *call) *failure {
 }
 
 func (c *call) runSacct(ctx context.Context, args ...string) *failure {
-	failed := c.runCommand(ctx, sacct.Run, "sacct", args...)
-	for _, member := range c.reply.body {
-		if jobs, _ := member.Value.(json.RawMessage); member.Key == "jobs" && string(jobs) == "[]" {
-			c.reply.warn("sacct", "the query found nothing")
-		}
+	if failed := c.runCommand(ctx, sacct.Run, "sacct", args...); failed != nil {
+		return failed
 	}
-	return failed
+	for range c.listedJobs() {
+		return nil
+	}
+	c.reply.warn("sacct", "the query found nothing")
+	return nil
 }

@@ -2,9 +2,8 @@ package rest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -24,12 +23,21 @@ type namedCluster struct {
 
 func (c namedCluster) ClusterName() string { return c.name }
 
+// commandOutput is a document.Receiver.
+type commandOutput struct {
+	bytes.Buffer
+	body document.Object
+}
+
+func (o *commandOutput) Receive(body document.Object) { o.body = body }
+
 // runCommand runs a command with --json as the caller, and takes the members of its document into the reply.
 func (c *call) runCommand(ctx context.Context, command session.Command, program string, args ...string) *failure {
 	if !utf8.ValidString(strings.Join(args, " ")) {
 		return invalidQuery("query", "a name or a filter is not UTF-8 text; check its percent-encoding")
 	}
-	var stdout, stderr bytes.Buffer
+	var stdout commandOutput
+	var stderr bytes.Buffer
 	hasDialled := false
 	resolve := func(name string) (uint32, error) {
 		answer, err := c.cluster.Tokens().ResolveUsers(ctx, &apiv1.ResolveUsersRequest{Names: []string{name}})
@@ -41,8 +49,7 @@ func (c *call) runCommand(ctx context.Context, command session.Command, program 
 	code := command(ctx, &session.Session{
 		Program: program, Args: append([]string{"--json"}, args...), Stdin: strings.NewReader(""), Stdout: &stdout, Stderr: &stderr,
 		UID: c.caller.Principal.GetUid(), GID: c.caller.Principal.GetGid(), Now: time.Now,
-		Environ: []string{"SLURM_JSON=compact"},
-		Remote:  &session.Remote{Caller: c.caller, Resolve: resolve},
+		Remote: &session.Remote{Caller: c.caller, Resolve: resolve},
 		Dial: func(context.Context) (session.Cluster, error) {
 			hasDialled = true
 			return namedCluster{Client: c.cluster, name: c.caller.ClusterName}, nil
@@ -53,7 +60,7 @@ func (c *call) runCommand(ctx context.Context, command session.Command, program 
 		if message != "" {
 			c.reply.warn(program, message)
 		}
-		return c.adoptDocument(stdout.Bytes(), program)
+		return c.adoptDocument(stdout.body, program)
 	}
 	if message == "" { // scontrol prints "Node n9 not found" on stdout
 		message, _, _ = strings.Cut(stdout.String(), "\n")
@@ -66,18 +73,19 @@ func (c *call) runCommand(ctx context.Context, command session.Command, program 
 	case strings.Contains(message, "Unable to contact"):
 		return refusalOf("NO_LEADER", program, message)
 	}
-	return refusalOf("INTERNAL", program, message)
+	return refusalOf("INTERNAL", program, cmp.Or(message, program+" has failed"))
 }
 
-func (c *call) adoptDocument(text []byte, program string) *failure {
-	var members map[string]json.RawMessage
-	if err := json.Unmarshal(text, &members); err != nil {
-		return refusalOf("INTERNAL", program, "the command printed no JSON document: "+err.Error())
+func (c *call) adoptDocument(body document.Object, program string) *failure {
+	if body == nil {
+		return refusalOf("INTERNAL", program, "the command printed no JSON document")
 	}
-	for _, name := range slices.Sorted(maps.Keys(members)) {
-		if name != "meta" && name != "errors" && name != "warnings" {
-			c.reply.body = append(c.reply.body, document.Pair{Key: name, Value: members[name]})
-		}
-	}
+	c.reply.body = slices.SortedFunc(slices.Values(body), func(a, b document.Pair) int { return strings.Compare(a.Key, b.Key) })
 	return nil
+}
+
+// listedJobs returns the jobs of the document that squeue or sacct has printed.
+func (c *call) listedJobs() document.Elements {
+	listed := slices.IndexFunc(c.reply.body, func(p document.Pair) bool { return p.Key == "jobs" })
+	return c.reply.body[listed].Value.(document.Elements)
 }

@@ -89,16 +89,15 @@ func showJobStates(ctx context.Context, c *call) *failure {
 
 // keepOnlyStates reduces each job to what slurmrestd returns, which is less than its specification says.
 func (c *call) keepOnlyStates() *failure {
-	var jobs []struct {
-		ID    uint32   `json:"job_id"`
-		State []string `json:"job_state"`
-	}
-	listed := slices.IndexFunc(c.reply.body, func(p document.Pair) bool { return p.Key == "jobs" })
-	if err := json.Unmarshal(c.reply.body[listed].Value.(json.RawMessage), &jobs); err != nil {
-		return refusalOf("INTERNAL", "squeue", err.Error())
-	}
 	states := []document.Object{}
-	for _, job := range jobs {
+	for text := range c.listedJobs() {
+		var job struct {
+			ID    uint32   `json:"job_id"`
+			State []string `json:"job_state"`
+		}
+		if err := json.Unmarshal(text.(document.Encoded), &job); err != nil {
+			return refusalOf("INTERNAL", "squeue", err.Error())
+		}
 		states = append(states, document.Object{{Key: "job_id", Value: fmt.Sprint(job.ID)}, {Key: "state", Value: job.State}})
 	}
 	c.reply.body, c.reply.hasOneVersion = document.Object{{Key: "jobs", Value: states}}, true

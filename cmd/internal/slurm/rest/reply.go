@@ -1,12 +1,13 @@
 package rest
 
 import (
-	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/document"
+	"github.com/muster-hpc/muster/cmd/internal/spool"
 	"github.com/muster-hpc/muster/ops/version"
 )
 
@@ -36,23 +37,24 @@ func (c *call) writeReply(w http.ResponseWriter, failed *failure) int {
 		document.Pair{Key: "meta", Value: c.describe()},
 		document.Pair{Key: "errors", Value: failed.errors},
 		document.Pair{Key: "warnings", Value: append([]warning{}, c.reply.warnings...)})
-	text, err := json.Marshal(whole)
-	if err == nil && !c.reply.hasOneVersion {
-		api, _, _ := strings.Cut(strings.TrimPrefix(c.request.URL.Path, "/"), "/")
-		text, err = document.Convert(text, c.version, api)
+	style := document.Style{Version: c.version, EscapeHTML: true}
+	style.API, _, _ = strings.Cut(strings.TrimPrefix(c.request.URL.Path, "/"), "/")
+	if c.reply.hasOneVersion {
+		style.Version = document.Parser
 	}
-	if err != nil {
+	var text spool.Buffer
+	if err := style.Write(&text, whole); err != nil {
 		http.Error(w, "cannot encode the response: "+err.Error(), http.StatusInternalServerError)
 		return http.StatusInternalServerError
 	}
 	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Content-Length", fmt.Sprint(len(text)))
+	w.Header().Set("Content-Length", fmt.Sprint(text.Size()))
 	w.Header().Set("Cache-Control", "no-store") // caches do not know that Slurm's header is a credential
 	if failed.status == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
 	w.WriteHeader(failed.status)
-	_, _ = w.Write(text) // the client has gone
+	_, _ = io.Copy(w, text.Reader()) // the client has gone
 	return failed.status
 }
 

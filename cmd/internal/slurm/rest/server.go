@@ -20,7 +20,7 @@ import (
 const (
 	// maxConnections stays below the usual limit of 1,024 open files, with those to controllers.
 	maxConnections = 512
-	// maxActiveRequests bounds memory, because each request holds a whole listing.
+	// maxActiveRequests bounds memory, because each request holds a page of jobs, or all nodes.
 	maxActiveRequests = 32
 	// maxHeaderBytes fits the largest OIDC token twice.
 	maxHeaderBytes = 80 << 10

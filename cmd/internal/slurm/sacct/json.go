@@ -6,8 +6,8 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/document"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
-	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/cmd/internal/spool"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -15,25 +15,33 @@ import (
 // object shortens the rows below.
 type object = document.Object
 
-// writeJSON prints jobs with their steps in the dialect of 24.11.
-func writeJSON(s *session.Session, lines []*line, view *record.View) int {
-	jobs := []object{}
-	for i := 0; i < len(lines); {
-		l := lines[i]
-		i++
-		steps := []object{}
-		for ; i < len(lines) && lines[i].Step != nil && lines[i].Job == l.Job; i++ {
-			steps = append(steps, stepObject(lines[i]))
+// addJSON adds a record for each job with its steps, in the dialect of 24.11.
+func addJSON(records *spool.Records, lines []*line) error {
+	var jobs [][]*line
+	for len(lines) > 0 {
+		end := 1
+		for end < len(lines) && lines[end].Step != nil && lines[end].Job == lines[0].Job {
+			end++
 		}
-		if l.Step != nil { // only steps were asked for
-			steps = append([]object{stepObject(l)}, steps...)
-			job := *l.Row
-			job.Step = nil
-			l = &line{Row: &job}
-		}
-		jobs = append(jobs, jobObject(l, steps))
+		jobs, lines = append(jobs, lines[:end]), lines[end:]
 	}
-	return document.Print(s, view.Cluster, object{{Key: "jobs", Value: jobs}})
+	return spool.AddPage(records, jobs, func(key spool.Key, job []*line) spool.Key { return sortKey(key, job[0]) }, appendJob)
+}
+
+func appendJob(to []byte, lines []*line) ([]byte, error) {
+	steps := []object{}
+	for _, l := range lines {
+		if l.Step != nil {
+			steps = append(steps, stepObject(l))
+		}
+	}
+	job := lines[0]
+	if job.Step != nil { // only steps were asked for
+		row := *job.Row
+		row.Step = nil
+		job = &line{Row: &row}
+	}
+	return document.Append(to, jobObject(job, steps))
 }
 
 // usedTimes are the members of "time" that jobs and steps share.

@@ -15,44 +15,56 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// lines asks for jobs and, unless only allocations are wanted, for their steps.
-func (q *query) lines(ctx context.Context, s *session.Session, cluster session.Cluster) ([]*line, *record.View, error) {
-	view := fetch.NewView(s, cluster)
-	view.Raw = q.options.Has("noconvert")
-	view.ExpandsPatterns = q.options.Has("expand-patterns")
+// eachPage asks for jobs and, unless only allocations are wanted, for their steps. It calls visit with the lines of each page.
+func (q *query) eachPage(ctx context.Context, s *session.Session, cluster session.Cluster, visit func([]*line) error) error {
 	if q.named && len(q.filter.GetJobIds())+len(q.filter.GetElements()) == 0 {
-		return nil, view, nil
+		return nil
 	}
 	// Attempts before the last one are asked for job by job.
-	each := q.readsEarlier()
-	listed := !each && !q.options.Has("allocations")
-	var jobs []*apiv1.Job
-	steps := map[uint32]*apiv1.GetJobResponse{}
+	listsSteps := !q.readsEarlier() && !q.options.Has("allocations")
+	var view *record.View
+	visitPage := func(page *fetch.Listing) error {
+		if view == nil { // The answer has told the cluster's name.
+			view = fetch.NewView(s, cluster)
+			view.Raw = q.options.Has("noconvert")
+			view.ExpandsPatterns = q.options.Has("expand-patterns")
+		}
+		view.Now = page.Now
+		lines, err := q.lines(ctx, cluster, page, view)
+		if err != nil {
+			return err
+		}
+		return visit(lines)
+	}
 	ids := q.filter.GetJobIds()
 	for first := true; first || len(ids) > 0; first = false {
 		n := min(len(ids), idsPerCall)
 		q.filter.JobIds, ids = ids[:n], ids[n:]
-		listing, err := fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: q.filter, AllSteps: listed})
-		if err != nil {
-			return nil, nil, err
+		if err := fetch.EachPage(ctx, cluster, &apiv1.ListJobsRequest{Filter: q.filter, AllSteps: listsSteps}, visitPage); err != nil {
+			return err
 		}
 		q.filter.Elements = nil
-		view.Now = listing.Now
-		jobs = append(jobs, listing.Jobs...)
-		for _, step := range listing.Steps {
-			detail := steps[step.GetJobId()]
-			if detail == nil {
-				detail = &apiv1.GetJobResponse{}
-				steps[step.GetJobId()] = detail
-			}
-			detail.Steps = append(detail.Steps, step)
-		}
 	}
-	if err := q.complete(ctx, cluster, view, jobs); err != nil {
-		return nil, nil, err
+	return nil
+}
+
+// lines makes the lines of a page, job by job.
+func (q *query) lines(ctx context.Context, cluster session.Cluster, page *fetch.Listing, view *record.View) ([]*line, error) {
+	each := q.readsEarlier()
+	steps := map[uint32]*apiv1.GetJobResponse{}
+	for _, step := range page.Steps {
+		detail := steps[step.GetJobId()]
+		if detail == nil {
+			detail = &apiv1.GetJobResponse{}
+			steps[step.GetJobId()] = detail
+		}
+		detail.Steps = append(detail.Steps, step)
+	}
+	if err := q.complete(ctx, cluster, view, page.Jobs); err != nil {
+		return nil, err
 	}
 	var rows []*record.Row
-	for _, job := range jobs {
+	for _, job := range page.Jobs {
 		r := &record.Row{Job: job, View: view}
 		if q.mayMatch(r) && !slices.ContainsFunc(q.checks, func(check func(*record.Row) bool) bool { return !check(r) }) {
 			rows = append(rows, r)
@@ -67,20 +79,18 @@ func (q *query) lines(ctx context.Context, s *session.Session, cluster session.C
 		return each || isHeterogeneous(r) || showsGPUs && r.Job.GetStatus().GetNumGpus() > 0
 	}
 	if err := q.details(ctx, cluster, rows, details, needsAttempts); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if each {
-		var err error
-		if q.hosts, err = nodeNames(ctx, cluster, details); err != nil {
-			return nil, nil, err
+		if err := q.readNodeNames(ctx, cluster, details); err != nil {
+			return nil, err
 		}
 	}
 	var lines []*line
 	for i, r := range rows {
 		lines = append(lines, q.splitComponents(r, details[i], q.expand(r, details[i]))...)
 	}
-	sortLines(lines)
-	return lines, view, nil
+	return lines, nil
 }
 
 // complete asks for what reservations need besides the jobs.

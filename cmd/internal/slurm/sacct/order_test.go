@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
+	"github.com/muster-hpc/muster/cmd/internal/spool"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -22,15 +23,21 @@ func TestAnArrayIsListedInOnePlaceByIndex(t *testing.T) {
 		lines = append(lines, &line{Row: row})
 	}
 
-	sortLines(lines)
+	var records spool.Records
+	err := spool.AddPage(&records, lines, sortKey, func(to []byte, l *line) ([]byte, error) {
+		to = fmt.Appendf(to, "%d_%s", l.ArrayID(), l.Elements())
+		if l.Step != nil {
+			to = append(to, ".step"...)
+		}
+		return to, nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 
 	var got []string
-	for _, l := range lines {
-		name := fmt.Sprintf("%d_%s", l.ArrayID(), l.Elements())
-		if l.Step != nil {
-			name += ".step"
-		}
-		got = append(got, name)
+	for name := range records.All() {
+		got = append(got, string(name))
 	}
 	if want := []string{"2_", "3_0", "3_2", "3_2.step", "3_5", "3_10", "3_11-20", "5_"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)

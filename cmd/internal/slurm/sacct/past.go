@@ -14,30 +14,29 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// nodeNames asks for the names of the nodes on which earlier attempts of the jobs were; nil if there were none.
-func nodeNames(ctx context.Context, cluster session.Cluster, details []*apiv1.GetJobResponse) (map[uint32]string, error) {
-	if !slices.ContainsFunc(details, func(d *apiv1.GetJobResponse) bool { return len(d.GetAttempts()) > 0 }) {
-		return nil, nil
-	}
-	answer, err := cluster.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{})
-	if err != nil {
-		return nil, err
-	}
-	names := make(map[uint32]string, len(answer.GetNodes()))
-	for _, n := range answer.GetNodes() {
-		names[n.GetNumber()] = n.GetSpec().GetName()
-	}
+// readNodeNames adds to q.hosts the nodes on which earlier attempts of the jobs were.
+func (q *query) readNodeNames(ctx context.Context, cluster session.Cluster, details []*apiv1.GetJobResponse) error {
 	for _, detail := range details {
 		if len(detail.GetAttempts()) == 0 {
 			continue
 		}
+		if q.hosts == nil {
+			answer, err := cluster.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{})
+			if err != nil {
+				return err
+			}
+			q.hosts = make(map[uint32]string, len(answer.GetNodes()))
+			for _, n := range answer.GetNodes() {
+				q.hosts[n.GetNumber()] = n.GetSpec().GetName()
+			}
+		}
 		for _, step := range detail.GetSteps() {
-			if err := addRemovedNodes(ctx, cluster, step, names); err != nil {
-				return nil, err
+			if err := addRemovedNodes(ctx, cluster, step, q.hosts); err != nil {
+				return err
 			}
 		}
 	}
-	return names, nil
+	return nil
 }
 
 // addRemovedNodes adds the names of a step's nodes that are in no listing any more. The controllers still name them for the step.

@@ -5,11 +5,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/document"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/format"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/cmd/internal/spool"
 )
 
 // parallel is how many jobs are asked for their steps at once. One client must not occupy a whole controller.
@@ -122,20 +124,29 @@ func Run(ctx context.Context, s *session.Session) int {
 	if err != nil {
 		return s.Fail(fetch.Error("slurmdb_jobs_get", err))
 	}
-	if list := q.options.Text("clusters"); !session.NamesCluster(list, cluster.ClusterName()) {
+	if list := q.options.Text("clusters"); !session.AsksFor(list, cluster) {
 		return s.Wrong(session.UnknownCluster(list, cluster.ClusterName()))
 	}
-	lines, view, err := q.lines(ctx, s, cluster)
-	if err != nil {
-		return s.Fail(fetch.Error("slurmdb_jobs_get", err))
-	}
 	if q.options.Has("batch-script") {
-		return writeScripts(ctx, s, cluster, lines)
+		return q.writeScripts(ctx, s, cluster)
 	}
-	if q.options.Has("json") {
-		return writeJSON(s, lines, view)
-	}
-	if err := q.layout.Write(s.Stdout, lines); err != nil {
+	return q.writeLines(ctx, s, cluster)
+}
+
+func (q *query) writeLines(ctx context.Context, s *session.Session, cluster session.Cluster) int {
+	var records spool.Records
+	err := q.eachPage(ctx, s, cluster, func(lines []*line) error {
+		if q.options.Has("json") {
+			return addJSON(&records, lines)
+		}
+		return spool.AddPage(&records, lines, sortKey, func(to []byte, l *line) ([]byte, error) { return q.layout.AppendRow(to, l), nil })
+	})
+	switch {
+	case err != nil:
+		return s.Fail(fetch.Error("slurmdb_jobs_get", err))
+	case q.options.Has("json"):
+		return document.Print(s, cluster.ClusterName(), object{{Key: "jobs", Value: document.Spooled(&records)}})
+	case records.Print(s.Stdout, q.layout.AppendHeader(nil)) != nil:
 		return 1
 	}
 	return 0

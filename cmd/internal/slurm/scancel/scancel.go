@@ -369,9 +369,10 @@ func (r *request) passing(ctx context.Context, cluster session.Cluster, filter *
 	if err != nil {
 		return nil, err
 	}
+	nodes := record.NewNodeSet(filter.GetNodes())
 	return slices.DeleteFunc(listing.Jobs, func(job *apiv1.Job) bool {
 		row := &record.Row{Job: job, View: view}
-		return !row.InPartition(filter.GetPartitions()) || !row.OnNodes(filter.GetNodes()) ||
+		return !row.InPartition(filter.GetPartitions()) || !row.OnNodes(nodes) ||
 			len(filter.GetNodes()) > 0 && row.Pending() || // it is leaving them, to begin again elsewhere
 			o.Has("qos") && !row.HasQos(o.Text("qos")) ||
 			o.Has("reservation") && !row.InReservation(strings.Split(o.Text("reservation"), ",")) ||

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/document"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
@@ -22,8 +23,18 @@ func showLicenses(ctx context.Context, c *call, name string) error {
 	if err != nil {
 		return c.fail(fetch.Error("slurm_load_licenses", err))
 	}
-	jobs, err := fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{
-		States: []apiv1.JobState{apiv1.JobState_JOB_STATE_CONFIGURING, apiv1.JobState_JOB_STATE_RUNNING}}})
+	var now time.Time
+	used := map[string]uint32{}
+	holding := &apiv1.JobFilter{States: []apiv1.JobState{apiv1.JobState_JOB_STATE_CONFIGURING, apiv1.JobState_JOB_STATE_RUNNING}}
+	err = fetch.EachPage(ctx, cluster, &apiv1.ListJobsRequest{Filter: holding, Brief: true}, func(page *fetch.Listing) error {
+		now = page.Now
+		for _, j := range page.Jobs {
+			for _, l := range j.GetSpec().GetResources().GetLicenses() {
+				used[l.GetName()] += l.GetCount()
+			}
+		}
+		return nil
+	})
 	if err != nil {
 		return c.fail(fetch.Error("slurm_load_licenses", err))
 	}
@@ -31,19 +42,13 @@ func showLicenses(ctx context.Context, c *call, name string) error {
 	if err != nil {
 		return c.fail(fetch.Error("slurm_load_licenses", err))
 	}
-	used := map[string]uint32{}
-	for _, j := range jobs.Jobs {
-		for _, l := range j.GetSpec().GetResources().GetLicenses() {
-			used[l.GetName()] += l.GetCount()
-		}
-	}
 	var records [][]string
 	objects := []document.Object{}
 	for _, l := range answer.GetConfiguration().GetSettings().GetLicenses() {
 		if name != "" && name != l.GetName() {
 			continue
 		}
-		held, reserved := used[l.GetName()], record.ReservedUnits(listed.GetReservations(), l.GetName(), jobs.Now)
+		held, reserved := used[l.GetName()], record.ReservedUnits(listed.GetReservations(), l.GetName(), now)
 		records = append(records, []string{
 			"LicenseName=" + l.GetName(),
 			fmt.Sprintf("    Total=%d Used=%d Free=%d Reserved=%d Remote=no", l.GetCount(), held, l.GetCount()-min(held, l.GetCount()), reserved),
@@ -55,7 +60,7 @@ func showLicenses(ctx context.Context, c *call, name string) error {
 		fmt.Fprintf(c.notFoundStream(), "License %s not found\n", name)
 		return errSilent
 	case c.options.Has("json"):
-		return c.printJSON(cluster.ClusterName(), document.Object{{Key: "licenses", Value: objects}, {Key: "last_update", Value: document.Moment(jobs.Now)}})
+		return c.printJSON(cluster.ClusterName(), document.Object{{Key: "licenses", Value: objects}, {Key: "last_update", Value: document.Moment(now)}})
 	case len(records) == 0:
 		fmt.Fprintln(c.s.Stdout, "No licenses configured in Slurm.")
 		return nil

@@ -268,17 +268,8 @@ func stepLines(job *apiv1.Job, step *apiv1.Step, times value.TimeFormat) []strin
 	return lines
 }
 
-func partitionsOf(n *apiv1.Node, list *fetch.Nodes) (names []string) {
-	for _, p := range list.Partitions {
-		if len(record.Members(p, []*apiv1.Node{n})) > 0 {
-			names = append(names, p.GetName())
-		}
-	}
-	return names
-}
-
 // nodeLines writes a node as "show node" does.
-func nodeLines(n *apiv1.Node, list *fetch.Nodes, details bool, times value.TimeFormat) []string {
+func nodeLines(n *apiv1.Node, list *fetch.Nodes, partitions []string, details bool, times value.TimeFormat) []string {
 	spec := n.GetSpec()
 	state, load := list.State(n), list.Loads[n.GetNumber()]
 	host, port := record.NodeAddress(n)
@@ -305,7 +296,7 @@ func nodeLines(n *apiv1.Node, list *fetch.Nodes, details bool, times value.TimeF
 		lines = append(lines, "   NextState="+next)
 	}
 	lines = append(lines,
-		"   Partitions="+strings.Join(partitionsOf(n, list), ",")+" ",
+		"   Partitions="+strings.Join(partitions, ",")+" ",
 		fmt.Sprintf("   BootTime=%s SlurmdStartTime=%s", times.Stamp(record.At(spec.GetBootTime()), "None"), times.Stamp(record.At(n.GetJoinTime()), "None")),
 		fmt.Sprintf("   LastBusyTime=%s ResumeAfterTime=%s", times.Stamp(record.At(n.GetLastBusyTime()), "Unknown"), times.Stamp(record.At(n.GetResumeTime()), "None")),
 		fmt.Sprintf("   CfgTRES=cpu=%d,mem=%dM,billing=%d%s", spec.GetCpus(), spec.GetMemoryMb(), spec.GetCpus(), record.GPUTres(uint32(len(record.GPUsOf(spec))))),
@@ -428,11 +419,10 @@ func partitionLines(p *apiv1.Partition, members []*apiv1.Node, settings *apiv1.S
 }
 
 // nodeObject writes a node in the dialect of 24.11.
-func nodeObject(n *apiv1.Node, list *fetch.Nodes) document.Object {
+func nodeObject(n *apiv1.Node, list *fetch.Nodes, partitions []string) document.Object {
 	spec := n.GetSpec()
 	host, port := record.NodeAddress(n)
 	number, _ := strconv.Atoi(port) // 0 for an address without a port
-	partitions := partitionsOf(n, list)
 	features := document.List(spec.GetFeatures()...)
 	pair := func(key string, v any) document.Pair { return document.Pair{Key: key, Value: v} }
 	return document.Object{

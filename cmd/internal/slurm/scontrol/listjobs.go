@@ -67,7 +67,7 @@ func findJobsOnNode(ctx context.Context, cluster session.Cluster, node string) (
 	// The node's own record also has spares, and jobs that are still leaving it.
 	ids := slices.Clone(record.OwnerJobs(known.GetNodes()[0]))
 	for _, job := range listing.Jobs {
-		if row := (&record.Row{Job: job}); !row.Pending() && row.OnNodes(names) {
+		if row := (&record.Row{Job: job}); !row.Pending() && row.OnNodes(record.NewNodeSet(names)) {
 			ids = append(ids, job.GetId())
 		}
 	}

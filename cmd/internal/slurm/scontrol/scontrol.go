@@ -190,7 +190,7 @@ func (c *call) cluster(ctx context.Context) (session.Cluster, error) {
 	if err != nil {
 		return nil, errors.New(c.s.Sentence(err))
 	}
-	if list := c.options.Text("clusters"); !session.NamesCluster(list, cluster.ClusterName()) {
+	if list := c.options.Text("clusters"); !session.AsksFor(list, cluster) {
 		return nil, session.UnknownCluster(list, cluster.ClusterName())
 	}
 	return cluster, nil

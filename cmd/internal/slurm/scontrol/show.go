@@ -5,11 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
-
-	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/document"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/fetch"
@@ -17,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/cmd/internal/spool"
 	"github.com/muster-hpc/muster/ops/host/smallfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -79,26 +77,45 @@ func show(ctx context.Context, c *call) error {
 	return errSilent
 }
 
-// print writes records: one a line with --oneliner, otherwise their lines as they are, and an empty line after each.
+// print writes records, each of which is a list of lines.
 func (c *call) print(records [][]string) error {
+	return printEach(c, records, func(lines []string) []string { return lines })
+}
+
+// printEach writes a record for each row.
+func printEach[Row any](c *call, rows []Row, linesOf func(Row) []string) error {
 	out := bufio.NewWriter(c.s.Stdout)
-	for _, lines := range records {
-		for i, line := range lines {
-			lines[i] = notation.Printable(line)
-		}
-		if c.options.Has("oneliner") {
-			for i, line := range lines {
-				lines[i] = strings.TrimSpace(line)
-			}
-			fmt.Fprintf(out, "%s \n", strings.TrimRight(strings.Join(lines, " "), " "))
-			continue
-		}
-		fmt.Fprintf(out, "%s\n\n", strings.Join(lines, "\n"))
+	var text []byte
+	for _, row := range rows {
+		text = c.appendRecord(text[:0], linesOf(row))
+		out.Write(text) // errors come back from Flush
 	}
-	if err := out.Flush(); err != nil {
+	return describeWriteError(out.Flush())
+}
+
+func (c *call) printSpooled(records *spool.Records) error {
+	return describeWriteError(records.Print(c.s.Stdout, nil))
+}
+
+func describeWriteError(err error) error {
+	if err != nil {
 		return fmt.Errorf("write: %w", err)
 	}
 	return nil
+}
+
+// appendRecord appends one line with --oneliner, otherwise the lines as they are and an empty one.
+func (c *call) appendRecord(to []byte, lines []string) []byte {
+	for i, line := range lines {
+		lines[i] = notation.Printable(line)
+	}
+	if !c.options.Has("oneliner") {
+		return fmt.Appendf(to, "%s\n\n", strings.Join(lines, "\n"))
+	}
+	for i, line := range lines {
+		lines[i] = strings.TrimSpace(line)
+	}
+	return fmt.Appendf(to, "%s \n", strings.TrimRight(strings.Join(lines, " "), " "))
 }
 
 // clusterToShow is cluster for the commands that can print JSON.
@@ -117,152 +134,11 @@ func (c *call) notFoundStream() io.Writer {
 	return c.s.Stdout
 }
 
-func showJobs(ctx context.Context, c *call, id string) error {
-	json := c.options.Has("json")
-	cluster, err := c.clusterToShow(ctx)
-	if err != nil {
-		return err
-	}
-	view := fetch.NewView(c.s, cluster)
-	view.Starts = fetch.Starts(ctx, cluster)
-	rows, shares, err := c.jobs(ctx, cluster, id, view)
-	if err != nil {
-		return err
-	}
-	listed := make([]*apiv1.Job, len(rows))
-	for i, r := range rows {
-		listed[i] = r.Job
-	}
-	err = fetch.Complete(ctx, cluster, view, listed, nil)
-	if err == nil {
-		err = fetch.AddPartitionNodes(ctx, cluster, view, listed, nil)
-	}
-	if err == nil {
-		err = fetch.AddDefaultMemory(ctx, cluster, view, listed, nil)
-	}
-	if err == nil {
-		err = fetch.AddAwaitedArrays(ctx, cluster, view, listed, nil)
-	}
-	if err == nil && json {
-		err = fetch.AddRunningSteps(ctx, cluster, view, listed, nil)
-	}
-	if err == nil {
-		err = fetch.SetScriptExits(ctx, cluster, listed)
-	}
-	if err != nil {
-		return c.fail(fetch.Error("slurm_load_jobs", err))
-	}
-	named, err := fetch.JobIDs(id)
-	if err != nil {
-		return err
-	}
-	var records [][]string
-	objects := []document.Object{}
-	for _, r := range rows {
-		all := shares[r.Job.GetId()]
-		for _, part := range r.Components(all) {
-			if !named.HasComponent(r.Job.GetId(), part.Offset) {
-				continue
-			}
-			own := slices.DeleteFunc(slices.Clone(all), func(s *apiv1.NodeShare) bool { return s.GetComponent() != part.Offset })
-			if json {
-				objects = append(objects, document.Job(part, own))
-			} else {
-				records = append(records, jobLines(withEscapedText(part), own, c.options.Has("details")))
-			}
-		}
-	}
-	if json {
-		return c.printJSON(view.Cluster, document.Jobs(objects, view.Now))
-	}
-	if len(rows) == 0 {
-		fmt.Fprintln(c.s.Stdout, "No jobs in the system")
-		return nil
-	}
-	return c.print(records)
-}
-
 func (c *call) printJSON(cluster string, body document.Object) error {
 	if document.Print(c.s, cluster, body) != 0 {
 		return errSilent
 	}
 	return nil
-}
-
-// jobs reads one job with its placement, or all jobs that a controller of Slurm would still have in memory.
-func (c *call) jobs(ctx context.Context, cluster session.Cluster, word string, view *record.View) ([]*record.Row, map[uint32][]*apiv1.NodeShare, error) {
-	shares := map[uint32][]*apiv1.NodeShare{}
-	if word == "" {
-		listing, err := fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{EndedSince: fetch.Recent(c.s.Now())}})
-		if err != nil {
-			return nil, nil, c.fail(fetch.Error("slurm_load_jobs", err))
-		}
-		return c.listedRows(ctx, cluster, listing, nil, view, shares), shares, nil
-	}
-	named, err := fetch.JobIDs(word)
-	if err != nil || named.Count == 0 {
-		return nil, nil, c.fail("slurm_load_jobs error: Invalid job id specified")
-	}
-	var rows []*record.Row
-	for _, id := range named.Listed() {
-		answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: id})
-		if err == nil && !named.Has(answer.GetJob()) { // it has no such component
-			return nil, nil, c.fail("slurm_load_jobs error: Invalid job id specified")
-		}
-		if err == nil && answer.GetJob().GetStatus().GetArrayJobId() == 0 {
-			view.Now = fetch.StateTime(answer.GetInfo())
-			rows = append(rows, &record.Row{Job: answer.GetJob(), View: view})
-			shares[id] = answer.GetShares()
-			continue
-		}
-		if err != nil && connect.CodeOf(err) != connect.CodeNotFound {
-			return nil, nil, c.fail(fetch.Error("slurm_load_jobs", err))
-		}
-		more, err := c.array(ctx, cluster, &fetch.Named{IDs: []uint32{id}}, view, shares)
-		if err != nil {
-			return nil, nil, err
-		}
-		rows = append(rows, more...)
-	}
-	for _, e := range named.Elements {
-		more, err := c.array(ctx, cluster, &fetch.Named{Elements: []*apiv1.ArrayElements{e}}, view, shares)
-		if err != nil {
-			return nil, nil, err
-		}
-		rows = append(rows, more...)
-	}
-	return rows, shares, nil
-}
-
-// array reads the records of an array, or of some of its elements, with their placements where these are shown.
-func (c *call) array(ctx context.Context, cluster session.Cluster, named *fetch.Named, view *record.View, shares map[uint32][]*apiv1.NodeShare) ([]*record.Row, error) {
-	listing, err := fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{JobIds: named.IDs, Elements: named.Elements}})
-	if err != nil {
-		return nil, c.fail(fetch.Error("slurm_load_jobs", err))
-	}
-	if len(listing.Jobs) == 0 {
-		return nil, c.fail("slurm_load_jobs error: Invalid job id specified")
-	}
-	return c.listedRows(ctx, cluster, listing, named, view, shares), nil
-}
-
-// listedRows makes the rows of a listing, and adds the placements that are shown to shares. named is nil for a listing of all jobs,
-// whose JSON has placements only where the text would have them.
-func (c *call) listedRows(ctx context.Context, cluster session.Cluster, listing *fetch.Listing, named *fetch.Named, view *record.View,
-	shares map[uint32][]*apiv1.NodeShare) (rows []*record.Row) {
-	view.Now = listing.Now
-	showsShares := c.options.Has("details") || named != nil && c.options.Has("json")
-	for _, job := range listing.Jobs {
-		row := &record.Row{Job: job, View: view, Some: named.Some(job)}
-		rows = append(rows, row)
-		if job.GetStatus().GetAttempt() == 0 || row.HetID() == 0 && !showsShares {
-			continue
-		}
-		if answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: job.GetId()}); err == nil {
-			shares[job.GetId()] = answer.GetShares()
-		}
-	}
-	return rows
 }
 
 func showSteps(ctx context.Context, c *call, word string) error {
@@ -286,32 +162,29 @@ func showSteps(ctx context.Context, c *call, word string) error {
 			only = &step
 		}
 	}
-	listing, err := fetch.Jobs(ctx, cluster, request)
+	view := fetch.NewView(c.s, cluster)
+	appendStep := func(to []byte, r *record.Row) ([]byte, error) {
+		if c.options.Has("json") {
+			return document.Append(to, document.Step(r))
+		}
+		return c.appendRecord(to, stepLines(r.Job, stepWithEscapedText(r.Step), view.Times)), nil
+	}
+	records, listed := &spool.Records{}, 0
+	err = fetch.EachPage(ctx, cluster, request, func(page *fetch.Listing) error {
+		view.Now = page.Now
+		listed += len(page.Jobs)
+		return spool.AddPage(records, stepRows(page, only, view), nil, appendStep)
+	})
 	if err != nil {
 		return c.fail(fetch.Error("slurm_get_job_steps", err))
 	}
-	if word != "" && len(listing.Jobs) == 0 {
+	if word != "" && listed == 0 {
 		return c.fail("scontrol: error: scontrol_print_step: slurm_get_job_steps(" + word + ") failed: Invalid job id specified")
 	}
-	times := c.s.TimeFormat()
-	jobs := map[uint32]*apiv1.Job{}
-	for _, job := range listing.Jobs {
-		jobs[job.GetId()] = job
+	if c.options.Has("json") && (records.Len() > 0 || word == "") {
+		return c.printJSON(view.Cluster, document.Steps(records, view))
 	}
-	var records [][]string
-	var rows []*record.Row
-	view := fetch.NewView(c.s, cluster)
-	view.Now = listing.Now
-	for _, step := range listing.Steps {
-		if job := jobs[step.GetJobId()]; job != nil && (only == nil || *only == step.GetId()) {
-			records = append(records, stepLines(job, stepWithEscapedText(step), times))
-			rows = append(rows, &record.Row{Job: job, Step: step, View: view})
-		}
-	}
-	if c.options.Has("json") && (len(rows) > 0 || word == "") {
-		return c.printJSON(view.Cluster, document.Steps(rows, view))
-	}
-	if len(records) == 0 {
+	if records.Len() == 0 {
 		if word == "" {
 			fmt.Fprintln(c.s.Stdout, "No job steps in the system")
 			return nil
@@ -319,7 +192,21 @@ func showSteps(ctx context.Context, c *call, word string) error {
 		fmt.Fprintf(c.notFoundStream(), "Job step %s not found\n", word)
 		return errSilent
 	}
-	return c.print(records)
+	return c.printSpooled(records)
+}
+
+// stepRows returns the steps of a page, or only those with one id.
+func stepRows(page *fetch.Listing, only *uint32, view *record.View) (rows []*record.Row) {
+	jobs := map[uint32]*apiv1.Job{}
+	for _, job := range page.Jobs {
+		jobs[job.GetId()] = job
+	}
+	for _, step := range page.Steps {
+		if job := jobs[step.GetJobId()]; job != nil && (only == nil || *only == step.GetId()) {
+			rows = append(rows, &record.Row{Job: job, Step: step, View: view})
+		}
+	}
+	return rows
 }
 
 func showNodes(ctx context.Context, c *call, word string) error {
@@ -357,19 +244,15 @@ func showNodes(ctx context.Context, c *call, word string) error {
 			chosen = append(chosen, by[name])
 		}
 	}
+	partitions := record.PartitionsByNode(list.Partitions, chosen)
 	if c.options.Has("json") {
-		rows := []document.Object{}
-		for _, n := range chosen {
-			rows = append(rows, nodeObject(n, list))
-		}
+		rows := document.ElementsOf(chosen, func(n *apiv1.Node) document.Object { return nodeObject(n, list, partitions[n.GetSpec().GetName()]) })
 		err = c.printJSON(cluster.ClusterName(), document.Object{{Key: "nodes", Value: rows}, {Key: "last_update", Value: document.Moment(list.Now)}})
 	} else {
-		var records [][]string
 		times := c.s.TimeFormat()
-		for _, n := range chosen {
-			records = append(records, nodeLines(n, list, c.options.Has("details"), times))
-		}
-		err = c.print(records)
+		err = printEach(c, chosen, func(n *apiv1.Node) []string {
+			return nodeLines(n, list, partitions[n.GetSpec().GetName()], c.options.Has("details"), times)
+		})
 	}
 	if err == nil && missing {
 		return errSilent

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/muster-hpc/muster/cmd/internal/firstgc"
 	"github.com/muster-hpc/muster/cmd/internal/job/submission"
 	"github.com/muster-hpc/muster/ops/deploy/slurmnames"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
@@ -25,9 +26,6 @@ var Names = slurmnames.List()
 // waiting for a controller. Others show a picture, and say soon that there is none.
 var patient = []string{"srun", "sbatch", "salloc", "sattach", "sbcast", "scancel"}
 
-// gcPercent is how much a command's heap may grow between two collections. It is high because commands live for milliseconds.
-const gcPercent = 400
-
 // SplitCommandLine finds the command's name in the program's name or, failing that, in the first argument.
 func SplitCommandLine(args []string) (name string, rest []string) {
 	if len(args) == 0 {
@@ -42,8 +40,11 @@ func SplitCommandLine(args []string) (name string, rest []string) {
 
 // Run runs a command in the session of this process. The patience that dial is given is that of client.Config.
 func Run(command Command, program string, args []string, dial func(ctx context.Context, patient bool) (Cluster, error)) int {
-	// A command lives for milliseconds, or holds one listing: collecting garbage early only costs time.
-	debug.SetGCPercent(gcPercent)
+	if slices.Contains(patient, program) { // These hold little, however long they run.
+		debug.SetGCPercent(firstgc.Percent)
+	} else {
+		firstgc.Postpone()
+	}
 	clustertime.Inherit(agentsocket.DefaultPath())
 	dir, err := os.Getwd()
 	if err != nil {

@@ -204,6 +204,11 @@ func NamesCluster(list, name string) bool {
 	return list == "" || !slices.ContainsFunc(strings.Split(list, ","), isOther)
 }
 
+// AsksFor is NamesCluster for an open cluster. It needs the name only if there is a list: before the first call, that costs a round trip.
+func AsksFor(list string, cluster Cluster) bool {
+	return list == "" || NamesCluster(list, cluster.ClusterName())
+}
+
 // UnknownCluster is the error for a --clusters list that does not ask for this cluster.
 func UnknownCluster(list, name string) error {
 	return fmt.Errorf("'%s' can't be reached now, or it is an invalid entry for --cluster: this is cluster %s", list, name)
@@ -211,7 +216,7 @@ func UnknownCluster(list, name string) error {
 
 // CheckCluster reports whether a --clusters list asks for the cluster. If not, it says so in two lines.
 func (s *Session) CheckCluster(list string, cluster Cluster) bool {
-	ok := NamesCluster(list, cluster.ClusterName())
+	ok := AsksFor(list, cluster)
 	if !ok {
 		s.Errorf("'%s' can't be reached now, or it is an invalid entry for --cluster.\nThis is cluster %s; there is no other here.", list, cluster.ClusterName())
 	}

@@ -66,6 +66,11 @@ func (how grouping) gather(list *fetch.Nodes, settings *apiv1.Settings, cluster 
 	keep func(*apiv1.Node, record.NodeState) bool) []*group {
 	var groups []*group
 	found := map[string]*group{}
+	type membership struct {
+		key  string
+		node *apiv1.Node
+	}
+	isAdded := map[membership]bool{} // A node of two partitions counts once in a row that spans both.
 	for i, p := range list.Partitions {
 		if partitions != nil && !slices.Contains(partitions, p.GetName()) {
 			continue
@@ -74,11 +79,13 @@ func (how grouping) gather(list *fetch.Nodes, settings *apiv1.Settings, cluster 
 		add := func(g *group, key string) {
 			if how.parts {
 				key = p.GetName() + "\x00" + key
+			} else if isAdded[membership{key, g.nodes[0]}] {
+				return
+			} else {
+				isAdded[membership{key, g.nodes[0]}] = true
 			}
 			if have := found[key]; have != nil {
-				if !slices.Contains(have.nodes, g.nodes[0]) {
-					have.nodes = append(have.nodes, g.nodes[0])
-				}
+				have.nodes = append(have.nodes, g.nodes[0])
 				return
 			}
 			found[key] = g

@@ -32,14 +32,17 @@ func spanned(nodes []*apiv1.Node, of func(*apiv1.NodeSpec) uint32) object {
 
 // writeJSON prints rows in the dialect of 24.11.
 func writeJSON(s *session.Session, groups []*group, cluster string) int {
-	rows := make([]object, 0, len(groups))
-	for _, g := range groups {
-		rows = append(rows, row(g))
-	}
+	partitions := map[*apiv1.Partition]object{} // Each sums up all its nodes, and many rows repeat it.
+	rows := document.ElementsOf(groups, func(g *group) object {
+		if partitions[g.partition] == nil {
+			partitions[g.partition] = document.Partition(g.partition, g.members, g.settings)
+		}
+		return row(g, partitions[g.partition])
+	})
 	return document.Print(s, cluster, object{{Key: "sinfo", Value: rows}})
 }
 
-func row(g *group) object {
+func row(g *group, partition object) object {
 	hosts, addresses := document.List(), document.List()
 	allocated := uint64(0)
 	for _, n := range g.nodes {
@@ -87,7 +90,7 @@ func row(g *group) object {
 		{Key: "extra", Value: first((*apiv1.Node).GetExtra)(g)},
 		{Key: "reason", Value: why},
 		{Key: "reservation", Value: g.reservation},
-		{Key: "partition", Value: document.Partition(g.partition, g.members, g.settings)},
+		{Key: "partition", Value: partition},
 	}
 }
 

@@ -62,7 +62,7 @@ func Table() *option.Table {
 // query is what a command line asks for.
 type query struct {
 	options    *option.Set
-	nodes      []string
+	nodes      record.NodeSet
 	partitions []string
 	states     [][]string // any of these, each with all of its words
 	layout     format.Layout[*group]
@@ -122,7 +122,7 @@ func (q *query) parse(s *session.Session) (err error) {
 		if err != nil {
 			return err
 		}
-		q.nodes = hosts
+		q.nodes = record.NewNodeSet(hosts)
 	}
 	if v, ok := o.Get("partition"); ok {
 		q.partitions = strings.Split(v.Text, ",")
@@ -225,7 +225,7 @@ func (q *query) keep(n *apiv1.Node, state record.NodeState) bool {
 	if n == nil {
 		return q.nodes == nil && q.states == nil && !q.options.Has("dead") && !q.options.Has("list-reasons") && !q.options.Has("Node")
 	}
-	if q.nodes != nil && !slices.Contains(q.nodes, n.GetSpec().GetName()) {
+	if q.nodes != nil && !q.nodes[n.GetSpec().GetName()] {
 		return false
 	}
 	isMerelyOff := state.IsPoweredOff() && !state.Drain

@@ -180,7 +180,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	if err != nil {
 		return s.Fail(fetch.Error("slurm_load_job_prio", err))
 	}
-	if list := o.Text("clusters"); !session.NamesCluster(list, cluster.ClusterName()) {
+	if list := o.Text("clusters"); !session.AsksFor(list, cluster) {
 		return s.Wrong(session.UnknownCluster(list, cluster.ClusterName()))
 	}
 	if o.Has("verbose") && !o.Has("json") {

@@ -3,11 +3,11 @@ package squeue
 import (
 	"cmp"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/format"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
+	"github.com/muster-hpc/muster/cmd/internal/spool"
 )
 
 // moment orders times; one that is not known comes last.
@@ -77,12 +77,9 @@ func index(r *row) int64 {
 	return int64(r.Elements().First())
 }
 
-// byID orders as ids are written: by job or array, element, component and step.
-func byID(a, b *row) int {
-	if n := cmp.Compare(a.ArrayID(), b.ArrayID()); n != 0 {
-		return n
-	}
-	return cmp.Or(cmp.Compare(index(a), index(b)), cmp.Compare(a.Offset, b.Offset), cmp.Compare(a.Step.GetId(), b.Step.GetId()))
+// appendID orders as ids are written: by job or array, element, component and step.
+func appendID(key spool.Key, r *row) spool.Key {
+	return key.Number(int64(r.ArrayID())).Number(index(r)).Number(int64(r.Offset)).Number(int64(r.Step.GetId()))
 }
 
 func limitNumber(r *row) int64 {
@@ -95,22 +92,36 @@ func limitNumber(r *row) int64 {
 	return math.MaxInt64
 }
 
-// order sorts rows, which are in order of ids, by the keys; equal rows stay in that order.
-func order(rows []*row, keys []format.SortKey, steps bool) {
-	format.Sort(rows, keys, func(letter byte) func(a, b *row) int {
-		if letter == 'i' {
-			return byID
+// sortKey returns what appends a row's key. Rows with equal keys stay in order of their ids.
+func sortKey(keys []format.SortKey, steps bool) func(spool.Key, *row) spool.Key {
+	parts := make([]func(spool.Key, *row) spool.Key, len(keys))
+	for i, k := range keys {
+		parts[i] = keyOfField(k.Letter, steps)
+	}
+	return func(key spool.Key, r *row) spool.Key {
+		for i, appendPart := range parts {
+			begin := len(key)
+			if key = appendPart(key, r); keys[i].Down {
+				key.ReverseFrom(begin)
+			}
 		}
-		if number, ok := numeric[letter]; ok {
-			return func(a, b *row) int { return cmp.Compare(number(a), number(b)) }
-		}
-		if letter == 'T' {
-			letter = 't'
-		}
-		text := letters[letter].Value
-		if f, ok := stepLetters[letter]; ok && steps {
-			text = f.Value
-		}
-		return func(a, b *row) int { return strings.Compare(text(a), text(b)) }
-	})
+		return key
+	}
+}
+
+func keyOfField(letter byte, steps bool) func(spool.Key, *row) spool.Key {
+	if letter == 'i' {
+		return appendID
+	}
+	if number, ok := numeric[letter]; ok {
+		return func(key spool.Key, r *row) spool.Key { return key.Number(number(r)) }
+	}
+	if letter == 'T' {
+		letter = 't'
+	}
+	text := letters[letter].Value
+	if f, ok := stepLetters[letter]; ok && steps {
+		text = f.Value
+	}
+	return func(key spool.Key, r *row) spool.Key { return key.Text(text(r)) }
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/cmd/internal/spool"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
@@ -32,9 +32,6 @@ const (
 	stepsLong   = "%.15i %.8j %.9P %.8u %.9M %.9l %N"
 )
 
-// flushBytes is how much output is gathered before it is written: a little less than a pipe holds.
-const flushBytes = 60 << 10
-
 // query is what a command line asks for.
 type query struct {
 	options *option.Set
@@ -47,6 +44,7 @@ type query struct {
 	// reservations are those that jobs may ask for; nil for all jobs.
 	reservations []string
 	licenses     []string
+	nodes        record.NodeSet
 	notUser      *uint32
 	layout       format.Layout[*row]
 	unknown      []string // names of -O that no field has
@@ -194,7 +192,7 @@ func (q *query) readWho(s *session.Session) error {
 		if i := slices.Index(hosts, "localhost"); i >= 0 {
 			hosts[i] = s.LocalNode()
 		}
-		q.filter.Nodes = hosts
+		q.filter.Nodes, q.nodes = hosts, record.NewNodeSet(hosts)
 	}
 	if v, ok := o.Get("reservation"); ok {
 		q.reservations = strings.Split(v.Text, ",")
@@ -282,18 +280,19 @@ func list(ctx context.Context, s *session.Session, q *query) int {
 		return 1
 	}
 	json := q.options.Has("json")
-	rows, view, err := q.rows(ctx, s, cluster, json)
+	records, view, err := q.readRecords(ctx, s, cluster)
 	if err != nil {
 		return s.Fail(fetch.Error("slurm_load_jobs", err))
 	}
-	if rows == nil && q.named == 1 && !q.options.Has("only-job-state") {
+	if records == nil && q.named == 1 && !q.options.Has("only-job-state") {
 		return s.Fail("slurm_load_jobs error: Invalid job id specified")
 	}
+	records = cmp.Or(records, &spool.Records{})
 	if json && q.steps {
-		return document.Print(s, view.Cluster, document.Steps(rows, view))
+		return document.Print(s, view.Cluster, document.Steps(records, view))
 	}
 	if json {
-		return document.WriteJobs(s, rows, view)
+		return document.Print(s, view.Cluster, document.Jobs(records, view.Now))
 	}
 	if q.every > 0 || q.options.Has("long") {
 		fmt.Fprintln(s.Stdout, view.Now.Format("Mon Jan 02 15:04:05 2006"))
@@ -301,31 +300,7 @@ func list(ctx context.Context, s *session.Session, q *query) int {
 	if q.options.Has("clusters") {
 		fmt.Fprintf(s.Stdout, "CLUSTER: %s\n", view.Cluster)
 	}
-	return q.write(s.Stdout, rows)
-}
-
-// components shows heterogeneous jobs by those of their components that are wanted.
-func (q *query) components(ctx context.Context, cluster session.Cluster, rows []*row) []*row {
-	all := make([]*row, 0, len(rows))
-	for _, r := range rows {
-		if len(r.Job.GetSpec().GetResources().GetComponents()) == 0 {
-			all = append(all, r)
-			continue
-		}
-		var shares []*apiv1.NodeShare
-		if !r.Pending() { // Where it can't be read, nodes are left out.
-			answer, err := cluster.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: r.Job.GetId()})
-			if err == nil {
-				shares = answer.GetShares()
-			}
-		}
-		for _, part := range r.Components(shares) {
-			if q.ids.HasComponent(r.Job.GetId(), part.Offset) && part.Passes(q.filter) && (shares == nil || part.OnNodes(q.filter.GetNodes())) {
-				all = append(all, part)
-			}
-		}
-	}
-	return all
+	return q.write(s.Stdout, records)
 }
 
 // strange returns the first node of --nodelist that the cluster does not have; empty if there is none.
@@ -341,8 +316,12 @@ func (q *query) strange(ctx context.Context, cluster session.Cluster) (string, e
 	if err != nil {
 		return "", err
 	}
+	known := record.NodeSet{}
+	for _, n := range answer.GetNodes() {
+		known[n.GetSpec().GetName()] = true
+	}
 	for _, name := range names {
-		if !slices.ContainsFunc(answer.GetNodes(), func(n *apiv1.Node) bool { return n.GetSpec().GetName() == name }) {
+		if !known[name] {
 			return name, nil
 		}
 	}
@@ -350,163 +329,16 @@ func (q *query) strange(ctx context.Context, cluster session.Cluster) (string, e
 }
 
 // write prints header and rows; a layout without any field prints nothing.
-func (q *query) write(to io.Writer, rows []*row) int {
+func (q *query) write(to io.Writer, records *spool.Records) int {
 	if len(q.unknown) > 0 && len(q.layout.Columns) == 0 {
 		return 0
 	}
-	out := make([]byte, 0, 2*flushBytes)
+	var header []byte
 	if !q.options.Has("noheader") {
-		out = q.layout.AppendHeader(out)
+		header = q.layout.AppendHeader(nil)
 	}
-	for _, r := range rows {
-		out = q.layout.AppendRow(out, r)
-		if len(out) >= flushBytes {
-			if _, err := to.Write(out); err != nil {
-				return 1
-			}
-			out = out[:0]
-		}
-	}
-	if _, err := to.Write(out); err != nil {
+	if records.Print(to, header) != nil {
 		return 1
 	}
 	return 0
-}
-
-// rows asks for jobs or steps and keeps those that are wanted, sorted. nil means that none of the jobs that were named
-// exists.
-func (q *query) rows(ctx context.Context, s *session.Session, cluster session.Cluster, full bool) ([]*row, *record.View, error) {
-	view := fetch.NewView(s, cluster)
-	view.Raw = q.options.Has("noconvert")
-	view.ExpandsPatterns = q.options.Has("expand-patterns")
-	wide := q.layout.NeedsFull() || slices.ContainsFunc(q.keys, func(k format.SortKey) bool { return letters[k.Letter].Full })
-	request := &apiv1.ListJobsRequest{Filter: q.filter, Brief: !full && !wide, Steps: q.steps}
-	if !q.filter.GetActive() && q.named == 0 && !q.steps {
-		q.filter.EndedSince = fetch.Recent(s.Now())
-	}
-	listing, err := fetch.JobsOrStale(ctx, cluster, request, s.Stderr)
-	if err != nil {
-		return nil, nil, err
-	}
-	view.Now = listing.Now
-	if !q.steps {
-		if err := fetch.AddPartitionNodes(ctx, cluster, view, listing.Jobs, request.Read); err != nil {
-			return nil, nil, err
-		}
-	}
-	if q.options.Has("priority") {
-		answer, err := cluster.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Read: request.Read})
-		if err != nil {
-			return nil, nil, err
-		}
-		view.PriorityTiers = map[string]uint32{}
-		for _, p := range answer.GetPartitions() {
-			view.PriorityTiers[p.Name] = min(p.PriorityTier, math.MaxInt32)
-		}
-	}
-	if full || q.uses(planned) {
-		view.Starts = fetch.Starts(ctx, cluster)
-	}
-	if full || q.reservations != nil || q.uses(completed) {
-		err = fetch.Complete(ctx, cluster, view, listing.Jobs, request.Read)
-	}
-	if err == nil && (full || q.uses(memoryHeaders)) {
-		err = fetch.AddDefaultMemory(ctx, cluster, view, listing.Jobs, request.Read)
-	}
-	if err == nil && (full || q.uses(dependencyHeaders)) {
-		err = fetch.AddAwaitedArrays(ctx, cluster, view, listing.Jobs, request.Read)
-	}
-	if err == nil && q.options.Has("json") && !q.steps {
-		err = fetch.AddRunningSteps(ctx, cluster, view, listing.Jobs, request.Read)
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	if q.named > 0 && len(listing.Jobs) == 0 {
-		exists, err := q.exists(ctx, cluster)
-		if err != nil || !exists {
-			return nil, view, err
-		}
-	}
-	rows := make([]*row, 0, len(listing.Jobs))
-	if q.steps {
-		rows = q.stepRows(rows, listing, view)
-	} else {
-		for _, job := range listing.Jobs {
-			rows = q.jobRows(rows, job, view)
-		}
-		rows = q.components(ctx, cluster, rows)
-	}
-	order(rows, q.keys, q.steps)
-	return rows, view, nil
-}
-
-// uses tells whether a field with one of these headers is shown or sorted by.
-func (q *query) uses(headers map[string]bool) bool {
-	return slices.ContainsFunc(q.layout.Columns, func(c format.Column[*row]) bool { return headers[c.Field.Header] }) ||
-		slices.ContainsFunc(q.keys, func(k format.SortKey) bool { return headers[letters[k.Letter].Header] })
-}
-
-// completed are the headers of fields that need fetch.Complete.
-var completed = map[string]bool{"RESERVATION": true, "WAIT4SWITCH": true}
-
-// memoryHeaders are those of fields that need fetch.AddDefaultMemory.
-var memoryHeaders = map[string]bool{"MIN_MEMORY": true, "TRES_ALLOC": true}
-
-// dependencyHeaders are those of fields that need fetch.AddAwaitedArrays.
-var dependencyHeaders = map[string]bool{"DEPENDENCY": true}
-
-// planned are the headers of fields that show when and where jobs are expected to begin.
-var planned = map[string]bool{"START_TIME": true, "END_TIME": true, "SCHEDNODES": true}
-
-// exists tells whether a job that was named exists, though other filters left it out.
-func (q *query) exists(ctx context.Context, cluster session.Cluster) (bool, error) {
-	if q.named > 1 {
-		return true, nil
-	}
-	listing, err := fetch.Jobs(ctx, cluster, &apiv1.ListJobsRequest{Filter: &apiv1.JobFilter{JobIds: q.filter.GetJobIds(), Elements: q.filter.GetElements()}, Brief: true})
-	return err == nil && len(listing.Jobs) > 0, err
-}
-
-// wanted applies the filters that the server does not know, or takes more widely.
-func (q *query) wanted(r *row) bool {
-	job := r.Job
-	return r.InReservation(q.reservations) && r.InPartition(q.filter.GetPartitions()) && r.OnNodes(q.filter.GetNodes()) &&
-		r.HasQos(q.options.Text("qos")) && (q.licenses == nil || r.HasLicense(q.licenses)) &&
-		(q.notUser == nil || job.GetOwner().GetUid() != *q.notUser) && (q.ids.Components == nil || q.ids.Has(job)) && q.states.Match(job.GetStatus())
-}
-
-func (q *query) jobRows(rows []*row, job *apiv1.Job, view *record.View) []*row {
-	partitions := []string{""}
-	if named := job.GetSpec().GetPartitions(); len(named) > 1 && q.options.Has("priority") && job.GetStatus().GetState() == apiv1.JobState_JOB_STATE_PENDING {
-		partitions = named
-	}
-	for _, name := range partitions {
-		switch r := (&row{Job: job, Partition: name, View: view, Some: q.ids.Some(job)}); {
-		case !q.wanted(r):
-		case q.options.Has("array") || q.options.Has("array-unique"):
-			rows = append(rows, r.Each()...)
-		default:
-			rows = append(rows, r)
-		}
-	}
-	return rows
-}
-
-func (q *query) stepRows(rows []*row, listing *fetch.Listing, view *record.View) []*row {
-	jobs := map[uint32]*apiv1.Job{}
-	for _, job := range listing.Jobs {
-		jobs[job.GetId()] = job
-	}
-	for _, step := range listing.Steps {
-		job := jobs[step.GetJobId()]
-		r := &row{Job: job, Step: step, View: view}
-		switch {
-		case job == nil || !q.wanted(r):
-		case q.stepIDs != nil && !q.stepIDs[[2]uint32{job.GetId(), step.GetId()}] && !q.stepIDs[[2]uint32{job.GetId(), record.BatchStep + 1}]:
-		case step.GetState() == apiv1.StepState_STEP_STATE_PREPARING || step.GetState() == apiv1.StepState_STEP_STATE_RUNNING:
-			rows = append(rows, r)
-		}
-	}
-	return rows
 }

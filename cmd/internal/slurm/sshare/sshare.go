@@ -143,7 +143,7 @@ func Run(ctx context.Context, s *session.Session) int {
 	if err != nil {
 		return s.Fail(fetch.Error("slurm_associations_get_shares", err))
 	}
-	if list := o.Text("clusters"); !session.NamesCluster(list, cluster.ClusterName()) {
+	if list := o.Text("clusters"); !session.AsksFor(list, cluster) {
 		return s.Wrong(session.UnknownCluster(list, cluster.ClusterName()))
 	}
 	answer, err := cluster.Accounts().ListShares(ctx, &apiv1.ListSharesRequest{})

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"strings"
@@ -8,6 +10,9 @@ import (
 
 	"github.com/muster-hpc/muster/proto/notation"
 )
+
+// writeBytes is how much output is gathered before it is written: a little less than a pipe holds.
+const writeBytes = 60 << 10
 
 // Table prints rows in aligned columns.
 type Table struct {
@@ -26,6 +31,9 @@ func (t *Table) Add(cells ...string) {
 	t.rows = append(t.rows, row)
 }
 
+// KeepLast drops all but the last rows.
+func (t *Table) KeepLast(count int) { t.rows = t.rows[max(0, len(t.rows)-count):] }
+
 // Write prints the table; the last column is not padded.
 func (t *Table) Write(w io.Writer, colour bool) {
 	widths := make([]int, len(t.Header))
@@ -34,34 +42,31 @@ func (t *Table) Write(w io.Writer, colour bool) {
 			widths[i] = max(widths[i], utf8.RuneCountInString(cell))
 		}
 	}
-	line := func(row []string, head bool) {
-		var b strings.Builder
+	out := bufio.NewWriterSize(w, writeBytes)
+	defer out.Flush()
+	var line []byte
+	writeLine := func(row []string, head bool) {
+		line = line[:0]
 		for i, cell := range row {
-			if i > 0 {
-				b.WriteString("  ")
-			}
 			blanks := strings.Repeat(" ", widths[i]-utf8.RuneCountInString(cell))
-			shown := cell
 			switch {
 			case colour && head:
-				shown = "\x1b[1m" + cell + "\x1b[0m"
+				cell = "\x1b[1m" + cell + "\x1b[0m"
 			case colour && t.Paint[i] != nil:
-				shown = t.Paint[i](cell)
+				cell = t.Paint[i](cell)
 			}
-			switch {
-			case t.Right[i]:
-				b.WriteString(blanks + shown)
-			case i == len(row)-1:
-				b.WriteString(shown)
-			default:
-				b.WriteString(shown + blanks)
+			if t.Right[i] {
+				line = append(append(line, blanks...), cell...)
+			} else {
+				line = append(append(line, cell...), blanks...)
 			}
+			line = append(line, "  "...)
 		}
-		fmt.Fprintln(w, strings.TrimRight(b.String(), " "))
+		out.Write(append(bytes.TrimRight(line, " "), '\n'))
 	}
-	line(t.Header, true)
+	writeLine(t.Header, true)
 	for _, row := range t.rows {
-		line(row, false)
+		writeLine(row, false)
 	}
 }
 

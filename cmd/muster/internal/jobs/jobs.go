@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"strconv"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
+	"github.com/muster-hpc/muster/cmd/internal/spool"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
@@ -45,29 +47,36 @@ func ListCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// listJobs keeps only the text of each page.
 func listJobs(ctx context.Context, a *cli.App, c *client.Client, filter *apiv1.JobFilter, limit int) error {
-	whole := &apiv1.ListJobsResponse{}
-	err := jobselect.ForEachPage(ctx, c, &apiv1.ListJobsRequest{Filter: filter, Brief: !a.JSON}, func(page *apiv1.ListJobsResponse) error {
-		whole.Jobs, whole.Info = append(whole.Jobs, page.Jobs...), page.Info
-		if limit > 0 && len(whole.Jobs) > limit {
-			whole.Jobs = whole.Jobs[len(whole.Jobs)-limit:]
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	if a.JSON {
-		return a.PrintJSON(whole)
+	if limit <= 0 {
+		limit = math.MaxInt
 	}
 	t := cli.Table{
 		Header: []string{"JOB", "NAME", "USER", "PARTITION", "STATE", "TIME", "NODES", "GPUS", "EXIT", "NODELIST / REASON"},
 		Right:  map[int]bool{0: true, 5: true, 6: true, 7: true},
 		Paint:  cli.PaintStates(4),
 	}
-	now := time.Now()
-	for _, j := range whole.Jobs {
-		t.Add(jobRow(j, now)...)
+	var records spool.Records
+	rest := &apiv1.ListJobsResponse{}
+	err := jobselect.ForEachPage(ctx, c, &apiv1.ListJobsRequest{Filter: filter, Brief: !a.JSON}, func(page *apiv1.ListJobsResponse) error {
+		newest := page.Jobs[max(0, len(page.Jobs)-limit):]
+		if a.JSON {
+			rest.Info = page.Info
+			return cli.AddJSON(&records, newest)
+		}
+		now := time.Now()
+		for _, j := range newest {
+			t.Add(jobRow(j, now)...)
+		}
+		t.KeepLast(limit)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if a.JSON {
+		return a.PrintJSONList(rest, &records, limit)
 	}
 	t.Write(a.Out, a.Colour)
 	return nil

@@ -13,6 +13,8 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/cmd/internal/config"
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
+	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
+	"github.com/muster-hpc/muster/cmd/internal/spool"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
@@ -85,26 +87,45 @@ func listNodes(ctx context.Context, a *cli.App, c *client.Client, names []string
 		return err
 	}
 	if a.JSON {
-		return a.PrintJSON(answer)
+		var records spool.Records
+		if err := cli.AddJSON(&records, answer.Nodes); err != nil {
+			return err
+		}
+		answer.Nodes = nil
+		return a.PrintJSONList(answer, &records, records.Len())
 	}
 	t := cli.Table{
 		Header: []string{"NODE", "STATE", "CPUS", "MEMORY", "GPUS", "PARTITIONS", "JOBS", "REASON"},
 		Right:  map[int]bool{2: true, 3: true, 4: true},
 		Paint:  cli.PaintStates(1),
 	}
+	index := indexNodes(answer)
 	for _, n := range answer.Nodes {
-		t.Add(nodeRow(n, answer)...)
+		t.Add(index.row(n)...)
 	}
 	t.Write(a.Out, a.Colour)
 	return nil
 }
 
-// stateIn is the state of a node in an answer, with what checks found in a word, and how long the leader has not heard of it.
-func stateIn(n *apiv1.Node, answer *apiv1.ListNodesResponse) string {
-	i := slices.IndexFunc(answer.Silent, func(s *apiv1.SilentNode) bool { return s.Node == n.Number })
+// nodeIndex has what an answer says of its nodes outside their records.
+type nodeIndex struct {
+	silent     map[uint32]*apiv1.SilentNode
+	partitions map[string][]string
+}
+
+func indexNodes(answer *apiv1.ListNodesResponse) nodeIndex {
+	index := nodeIndex{map[uint32]*apiv1.SilentNode{}, record.PartitionsByNode(answer.Partitions, answer.Nodes)}
+	for _, silent := range answer.Silent {
+		index.silent[silent.Node] = silent
+	}
+	return index
+}
+
+// state is the state of a node, with what checks found in a word, and how long the leader has not heard of it.
+func (x nodeIndex) state(n *apiv1.Node) string {
 	about := marks(n)
-	if i >= 0 {
-		about = append(about, fmt.Sprintf("not responding, last seen %d s ago", answer.Silent[i].SilentMs/1000))
+	if silent := x.silent[n.Number]; silent != nil {
+		about = append(about, fmt.Sprintf("not responding, last seen %d s ago", silent.SilentMs/1000))
 	}
 	if len(about) == 0 {
 		return nodeState(n)
@@ -112,28 +133,20 @@ func stateIn(n *apiv1.Node, answer *apiv1.ListNodesResponse) string {
 	return nodeState(n) + " (" + strings.Join(about, "; ") + ")"
 }
 
-func nodeRow(n *apiv1.Node, answer *apiv1.ListNodesResponse) []string {
+func (x nodeIndex) row(n *apiv1.Node) []string {
 	var jobs []string
 	for _, owner := range n.Owners {
 		jobs = append(jobs, formatNodeJob(uint32(owner>>32)))
 	}
 	return []string{
-		n.Spec.Name, stateIn(n, answer), fmt.Sprintf("%d/%d", n.CpusAllocated, n.Spec.Cpus),
+		n.Spec.Name, x.state(n), fmt.Sprintf("%d/%d", n.CpusAllocated, n.Spec.Cpus),
 		config.FormatMemory(n.MemoryAllocatedMb) + "/" + config.FormatMemory(n.Spec.MemoryMb),
-		gpuCounts(n), partitionsOf(n.Spec.Name, answer.Partitions), strings.Join(jobs, ","), nodeReason(n),
+		gpuCounts(n), x.partitionNames(n), strings.Join(jobs, ","), nodeReason(n),
 	}
 }
 
-// partitionsOf names the partitions that contain a node.
-func partitionsOf(name string, partitions []*apiv1.Partition) string {
-	var in []string
-	for _, p := range partitions {
-		members, err := notation.Expand(p.Nodes)
-		if strings.EqualFold(p.Nodes, "ALL") || err == nil && slices.Contains(members, name) {
-			in = append(in, p.Name)
-		}
-	}
-	return strings.Join(in, ",")
+func (x nodeIndex) partitionNames(n *apiv1.Node) string {
+	return strings.Join(x.partitions[n.Spec.Name], ",")
 }
 
 func updateNodes(ctx context.Context, a *cli.App, c *client.Client, in *apiv1.UpdateNodesRequest, verb string) error {

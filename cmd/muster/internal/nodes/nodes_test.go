@@ -14,7 +14,7 @@ func TestNodesThatDoNotRespondSayForHowLong(t *testing.T) {
 	answer := &apiv1.ListNodesResponse{Nodes: []*apiv1.Node{node(7, "n1"), node(9, "n2")}, Silent: []*apiv1.SilentNode{{Node: 9, SilentMs: 14_900}},
 		Partitions: []*apiv1.Partition{{Name: "main", Nodes: "ALL"}}}
 	for i, want := range []string{"n1|UP|0/4|0M/2G||main||", "n2|UP (not responding, last seen 14 s ago)|0/4|0M/2G||main||"} {
-		if got := strings.Join(nodeRow(answer.Nodes[i], answer), "|"); got != want {
+		if got := strings.Join(indexNodes(answer).row(answer.Nodes[i]), "|"); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}

@@ -30,9 +30,9 @@ func PrintNode(ctx context.Context, a *cli.App, c *client.Client, name string) e
 	if a.JSON {
 		return a.PrintJSON(n)
 	}
-	f := &cli.Fields{}
+	f, index := &cli.Fields{}, indexNodes(answer)
 	f.Add("Node", "%s (number %d)", n.Spec.Name, n.Number)
-	f.Add("State", "%s", stateIn(n, answer))
+	f.Add("State", "%s", index.state(n))
 	if n.Reason != "" {
 		f.Add("Reason", "%s (%s, %s)", n.Reason, n.ReasonBy, describe.Timestamp(n.ReasonTime))
 	}
@@ -40,7 +40,7 @@ func PrintNode(ctx context.Context, a *cli.App, c *client.Client, name string) e
 	f.Add("Pool", "%s", describePower(n.Power))
 	f.Add("Machine", "%s", n.Power.GetMachine())
 	f.Add("Less hardware", "%s", n.Shortfall.GetMessage())
-	f.Add("Partitions", "%s", partitionsOf(n.Spec.Name, answer.Partitions))
+	f.Add("Partitions", "%s", index.partitionNames(n))
 	f.Add("CPUs", "%d of %d allocated (%s)", n.CpusAllocated, n.Spec.Cpus, notation.Mask(n.CpusAllocatedMask))
 	f.Add("Memory", "%s of %s allocated", config.FormatMemory(n.MemoryAllocatedMb), config.FormatMemory(n.Spec.MemoryMb))
 	if len(n.Spec.Gpus) > 0 {
