@@ -46,7 +46,7 @@ func readMemory() (stats runtime.MemStats) {
 }
 
 func TestNodeListingsDoLinearWork(t *testing.T) {
-	small, large := clusterOfSize(t, 50), clusterOfSize(t, 500)
+	small, large := clusterOfSize(t, 100), clusterOfSize(t, 1000)
 	for _, line := range []string{"scontrol show node", "scontrol --json show node", "sinfo -N -l", "sinfo -N --json"} {
 		allocated := func(c *slurmtest.Cluster) uint64 {
 			before := readMemory().TotalAlloc
@@ -55,8 +55,8 @@ func TestNodeListingsDoLinearWork(t *testing.T) {
 			}
 			return readMemory().TotalAlloc - before
 		}
-		if few, many := allocated(small), allocated(large); many > 15*few {
-			t.Errorf("%s allocates %d bytes for 50 nodes, and %d for 500", line, few, many)
+		if few, many := allocated(small), allocated(large); many > 13*few {
+			t.Errorf("%s allocates %d bytes for 100 nodes, and %d for 1,000", line, few, many)
 		}
 	}
 }
