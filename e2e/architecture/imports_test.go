@@ -99,6 +99,7 @@ var rules = []rule{
 	{"proto/resumecheck", []string{"proto/muster/api", "proto/muster/log"}},
 	{"proto/filepattern", []string{"proto/muster/api", "proto/notation"}},
 	{"proto/stepbinding", nil},
+	{"proto/orderlists", []string{"proto/muster"}},
 	{"proto/muster/api", []string{"proto/muster/api", "proto/internal/lazyproto"}},
 	{"proto/muster", []string{"proto/muster"}},
 	{"fsm/replica", []string{"proto", "fsm", "ops/host"}},

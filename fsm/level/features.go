@@ -421,4 +421,6 @@ const (
 	TrueFigures = 13
 	// StepTrees passes the output, input and PMI of a wide step through a tree of its nodes.
 	StepTrees = 13
+	// PackedLaunches keeps the commands that place, start and adopt a job of thousands of nodes within one log entry.
+	PackedLaunches = 13
 )

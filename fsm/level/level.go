@@ -691,6 +691,15 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.log.v1.Result.remainder":        BoundedEntries,
 	"muster.log.v1.Entry.dependency_review": BoundedEntries,
 
+	"muster.log.v1.Place.group_of_node":         PackedLaunches,
+	"muster.log.v1.StartAttempt.packed":         PackedLaunches,
+	"muster.log.v1.StartStep.packed":            PackedLaunches,
+	"muster.log.v1.PackedPorts.nodes":           PackedLaunches,
+	"muster.log.v1.PackedPorts.alive_ports":     PackedLaunches,
+	"muster.log.v1.PackedPorts.pmi_ports":       PackedLaunches,
+	"muster.log.v1.AdoptAttempt.omits_prepared": PackedLaunches,
+	"muster.log.v1.AdoptAttempt.group_of_node":  PackedLaunches,
+
 	"muster.api.v1.ProgressSample.loss_femtos": TrueFigures,
 	"muster.api.v1.LossRange.lowest_femtos":    TrueFigures,
 	"muster.api.v1.LossRange.highest_femtos":   TrueFigures,

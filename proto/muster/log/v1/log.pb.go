@@ -2523,7 +2523,9 @@ type Place struct {
 	// Running jobs of whose CPUs it takes some: they are suspended until it gives them back.
 	Suspends []uint32 `protobuf:"varint,11,rep,packed,name=suspends,proto3" json:"suspends,omitempty"`
 	// Time limit of the attempt in seconds, from JobSpec.time_min_s up to the job's own limit; 0 means the job's own. Feature level 8.
-	TimeLimitS    uint32 `protobuf:"varint,340,opt,name=time_limit_s,json=timeLimitS,proto3" json:"time_limit_s,omitempty"`
+	TimeLimitS uint32 `protobuf:"varint,340,opt,name=time_limit_s,json=timeLimitS,proto3" json:"time_limit_s,omitempty"`
+	// If set, placement has one group for each distinct share, and this is the group of each node in rank order (feature level 13).
+	GroupOfNode   []uint32 `protobuf:"varint,12,rep,packed,name=group_of_node,json=groupOfNode,proto3" json:"group_of_node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2642,6 +2644,78 @@ func (x *Place) GetTimeLimitS() uint32 {
 	return 0
 }
 
+func (x *Place) GetGroupOfNode() []uint32 {
+	if x != nil {
+		return x.GroupOfNode
+	}
+	return nil
+}
+
+// PackedPorts has the ports of a wide start, by the nodes' rank order. Zeros at the end of a list are left out. The start's list of
+// prepared nodes then has only the first node, and those with a rendezvous port or another address than their record's.
+type PackedPorts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of prepared nodes.
+	Nodes uint32 `protobuf:"varint,1,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// PreparedNode.alive_port.
+	AlivePorts []uint32 `protobuf:"varint,2,rep,packed,name=alive_ports,json=alivePorts,proto3" json:"alive_ports,omitempty"`
+	// PreparedNode.pmi_port.
+	PmiPorts      []uint32 `protobuf:"varint,3,rep,packed,name=pmi_ports,json=pmiPorts,proto3" json:"pmi_ports,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PackedPorts) Reset() {
+	*x = PackedPorts{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PackedPorts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PackedPorts) ProtoMessage() {}
+
+func (x *PackedPorts) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PackedPorts.ProtoReflect.Descriptor instead.
+func (*PackedPorts) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *PackedPorts) GetNodes() uint32 {
+	if x != nil {
+		return x.Nodes
+	}
+	return 0
+}
+
+func (x *PackedPorts) GetAlivePorts() []uint32 {
+	if x != nil {
+		return x.AlivePorts
+	}
+	return nil
+}
+
+func (x *PackedPorts) GetPmiPorts() []uint32 {
+	if x != nil {
+		return x.PmiPorts
+	}
+	return nil
+}
+
 // StartAttempt starts a prepared attempt everywhere, with step 0 or the batch step.
 type StartAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2656,14 +2730,20 @@ type StartAttempt struct {
 	// Where the first node found the job's directories.
 	Storage *v1.JobStorage `protobuf:"bytes,5,opt,name=storage,proto3" json:"storage,omitempty"`
 	// The newest local checkpoint of which every node holds its part; unset if none. Feature level 9.
-	LocalResume   *v1.ResumePoint `protobuf:"bytes,6,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
+	LocalResume *v1.ResumePoint `protobuf:"bytes,6,opt,name=local_resume,json=localResume,proto3" json:"local_resume,omitempty"`
+	// Stands in for most of prepared (feature level 13).
+	Packed        *PackedPorts `protobuf:"bytes,7,opt,name=packed,proto3" json:"packed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StartAttempt) Reset() {
 	*x = StartAttempt{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[19]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[16]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2675,7 +2755,11 @@ func (x *StartAttempt) String() string {
 func (*StartAttempt) ProtoMessage() {}
 
 func (x *StartAttempt) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[19]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[16]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2688,7 +2772,11 @@ func (x *StartAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAttempt.ProtoReflect.Descriptor instead.
 func (*StartAttempt) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{16}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *StartAttempt) GetJobId() uint32 {
@@ -2733,6 +2821,13 @@ func (x *StartAttempt) GetLocalResume() *v1.ResumePoint {
 	return nil
 }
 
+func (x *StartAttempt) GetPacked() *PackedPorts {
+	if x != nil {
+		return x.Packed
+	}
+	return nil
+}
+
 // ResumeCheck is what the first node of an attempt found when it looked at the checkpoints again, newest first.
 type ResumeCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2750,7 +2845,11 @@ type ResumeCheck struct {
 
 func (x *ResumeCheck) Reset() {
 	*x = ResumeCheck{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[20]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[17]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2762,7 +2861,11 @@ func (x *ResumeCheck) String() string {
 func (*ResumeCheck) ProtoMessage() {}
 
 func (x *ResumeCheck) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[20]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[17]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2775,7 +2878,11 @@ func (x *ResumeCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeCheck.ProtoReflect.Descriptor instead.
 func (*ResumeCheck) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{17}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *ResumeCheck) GetPath() string {
@@ -2831,7 +2938,11 @@ type EndAttempt struct {
 
 func (x *EndAttempt) Reset() {
 	*x = EndAttempt{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[21]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[18]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +2954,11 @@ func (x *EndAttempt) String() string {
 func (*EndAttempt) ProtoMessage() {}
 
 func (x *EndAttempt) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[21]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[18]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +2971,11 @@ func (x *EndAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndAttempt.ProtoReflect.Descriptor instead.
 func (*EndAttempt) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{18}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *EndAttempt) GetJobId() uint32 {
@@ -2934,7 +3053,11 @@ type CreateStep struct {
 
 func (x *CreateStep) Reset() {
 	*x = CreateStep{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[22]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[19]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2946,7 +3069,11 @@ func (x *CreateStep) String() string {
 func (*CreateStep) ProtoMessage() {}
 
 func (x *CreateStep) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[22]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[19]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2959,7 +3086,11 @@ func (x *CreateStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStep.ProtoReflect.Descriptor instead.
 func (*CreateStep) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *CreateStep) GetJobId() uint32 {
@@ -3007,14 +3138,20 @@ type StartStep struct {
 	// Fence of its attempt.
 	Fence *v1.Fence `protobuf:"bytes,3,opt,name=fence,proto3" json:"fence,omitempty"`
 	// What the nodes reported.
-	Prepared      []*v1.PreparedNode `protobuf:"bytes,4,rep,name=prepared,proto3" json:"prepared,omitempty"`
+	Prepared []*v1.PreparedNode `protobuf:"bytes,4,rep,name=prepared,proto3" json:"prepared,omitempty"`
+	// Stands in for most of prepared (feature level 13).
+	Packed        *PackedPorts `protobuf:"bytes,5,opt,name=packed,proto3" json:"packed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StartStep) Reset() {
 	*x = StartStep{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[23]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[20]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3026,7 +3163,11 @@ func (x *StartStep) String() string {
 func (*StartStep) ProtoMessage() {}
 
 func (x *StartStep) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[23]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[20]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3039,7 +3180,11 @@ func (x *StartStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartStep.ProtoReflect.Descriptor instead.
 func (*StartStep) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *StartStep) GetJobId() uint32 {
@@ -3070,6 +3215,13 @@ func (x *StartStep) GetPrepared() []*v1.PreparedNode {
 	return nil
 }
 
+func (x *StartStep) GetPacked() *PackedPorts {
+	if x != nil {
+		return x.Packed
+	}
+	return nil
+}
+
 // EndStep ends a step for a reason that the leader found.
 type EndStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3091,7 +3243,11 @@ type EndStep struct {
 
 func (x *EndStep) Reset() {
 	*x = EndStep{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[24]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[21]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3103,7 +3259,11 @@ func (x *EndStep) String() string {
 func (*EndStep) ProtoMessage() {}
 
 func (x *EndStep) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[24]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[21]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3116,7 +3276,11 @@ func (x *EndStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndStep.ProtoReflect.Descriptor instead.
 func (*EndStep) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *EndStep) GetJobId() uint32 {
@@ -3199,7 +3363,11 @@ type TaskReport struct {
 
 func (x *TaskReport) Reset() {
 	*x = TaskReport{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[25]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[22]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3211,7 +3379,11 @@ func (x *TaskReport) String() string {
 func (*TaskReport) ProtoMessage() {}
 
 func (x *TaskReport) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[25]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[22]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3224,7 +3396,11 @@ func (x *TaskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskReport.ProtoReflect.Descriptor instead.
 func (*TaskReport) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *TaskReport) GetJournalId() uint64 {
@@ -3563,7 +3739,11 @@ type CheckpointSeen struct {
 
 func (x *CheckpointSeen) Reset() {
 	*x = CheckpointSeen{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[26]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[23]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3575,7 +3755,11 @@ func (x *CheckpointSeen) String() string {
 func (*CheckpointSeen) ProtoMessage() {}
 
 func (x *CheckpointSeen) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[26]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[23]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3588,7 +3772,11 @@ func (x *CheckpointSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointSeen.ProtoReflect.Descriptor instead.
 func (*CheckpointSeen) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *CheckpointSeen) GetCheckpoint() *v1.Checkpoint {
@@ -3630,7 +3818,11 @@ type Hung struct {
 
 func (x *Hung) Reset() {
 	*x = Hung{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[24]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3642,7 +3834,11 @@ func (x *Hung) String() string {
 func (*Hung) ProtoMessage() {}
 
 func (x *Hung) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[24]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3655,7 +3851,11 @@ func (x *Hung) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hung.ProtoReflect.Descriptor instead.
 func (*Hung) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *Hung) GetSilentS() uint32 {
@@ -3716,7 +3916,11 @@ type Progressed struct {
 
 func (x *Progressed) Reset() {
 	*x = Progressed{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[25]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3728,7 +3932,11 @@ func (x *Progressed) String() string {
 func (*Progressed) ProtoMessage() {}
 
 func (x *Progressed) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[25]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3741,7 +3949,11 @@ func (x *Progressed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progressed.ProtoReflect.Descriptor instead.
 func (*Progressed) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *Progressed) GetStep() uint64 {
@@ -3853,7 +4065,11 @@ type StepEnded struct {
 
 func (x *StepEnded) Reset() {
 	*x = StepEnded{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[26]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3865,7 +4081,11 @@ func (x *StepEnded) String() string {
 func (*StepEnded) ProtoMessage() {}
 
 func (x *StepEnded) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[26]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3878,7 +4098,11 @@ func (x *StepEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepEnded.ProtoReflect.Descriptor instead.
 func (*StepEnded) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *StepEnded) GetStepId() uint32 {
@@ -3997,7 +4221,11 @@ type AttemptReaped struct {
 
 func (x *AttemptReaped) Reset() {
 	*x = AttemptReaped{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4009,7 +4237,11 @@ func (x *AttemptReaped) String() string {
 func (*AttemptReaped) ProtoMessage() {}
 
 func (x *AttemptReaped) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4022,7 +4254,11 @@ func (x *AttemptReaped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptReaped.ProtoReflect.Descriptor instead.
 func (*AttemptReaped) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *AttemptReaped) GetGpuUsage() *v1.GpuUsage {
@@ -4057,7 +4293,11 @@ type HangInspected struct {
 
 func (x *HangInspected) Reset() {
 	*x = HangInspected{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4069,7 +4309,11 @@ func (x *HangInspected) String() string {
 func (*HangInspected) ProtoMessage() {}
 
 func (x *HangInspected) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4082,7 +4326,11 @@ func (x *HangInspected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangInspected.ProtoReflect.Descriptor instead.
 func (*HangInspected) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *HangInspected) GetNumber() uint32 {
@@ -4154,7 +4402,11 @@ type ReviewRepair struct {
 
 func (x *ReviewRepair) Reset() {
 	*x = ReviewRepair{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4166,7 +4418,11 @@ func (x *ReviewRepair) String() string {
 func (*ReviewRepair) ProtoMessage() {}
 
 func (x *ReviewRepair) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4179,7 +4435,11 @@ func (x *ReviewRepair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRepair.ProtoReflect.Descriptor instead.
 func (*ReviewRepair) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *ReviewRepair) GetNode() uint32 {
@@ -4213,7 +4473,11 @@ type PrepareFailed struct {
 
 func (x *PrepareFailed) Reset() {
 	*x = PrepareFailed{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4225,7 +4489,11 @@ func (x *PrepareFailed) String() string {
 func (*PrepareFailed) ProtoMessage() {}
 
 func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4238,7 +4506,11 @@ func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFailed.ProtoReflect.Descriptor instead.
 func (*PrepareFailed) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *PrepareFailed) GetStepId() uint32 {
@@ -4286,7 +4558,11 @@ type ReportTasks struct {
 
 func (x *ReportTasks) Reset() {
 	*x = ReportTasks{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4298,7 +4574,11 @@ func (x *ReportTasks) String() string {
 func (*ReportTasks) ProtoMessage() {}
 
 func (x *ReportTasks) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4311,7 +4591,11 @@ func (x *ReportTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasks.ProtoReflect.Descriptor instead.
 func (*ReportTasks) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *ReportTasks) GetNode() uint32 {
@@ -4363,7 +4647,11 @@ type ReportHealth struct {
 
 func (x *ReportHealth) Reset() {
 	*x = ReportHealth{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4375,7 +4663,11 @@ func (x *ReportHealth) String() string {
 func (*ReportHealth) ProtoMessage() {}
 
 func (x *ReportHealth) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4388,7 +4680,11 @@ func (x *ReportHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHealth.ProtoReflect.Descriptor instead.
 func (*ReportHealth) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *ReportHealth) GetNode() uint32 {
@@ -4456,7 +4752,11 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4468,7 +4768,11 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4481,7 +4785,11 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *JoinNode) GetSpec() *v1.NodeSpec {
@@ -4550,7 +4858,11 @@ type LoseNode struct {
 
 func (x *LoseNode) Reset() {
 	*x = LoseNode{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4562,7 +4874,11 @@ func (x *LoseNode) String() string {
 func (*LoseNode) ProtoMessage() {}
 
 func (x *LoseNode) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4575,7 +4891,11 @@ func (x *LoseNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseNode.ProtoReflect.Descriptor instead.
 func (*LoseNode) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *LoseNode) GetNode() uint32 {
@@ -4626,7 +4946,11 @@ type FenceNode struct {
 
 func (x *FenceNode) Reset() {
 	*x = FenceNode{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4638,7 +4962,11 @@ func (x *FenceNode) String() string {
 func (*FenceNode) ProtoMessage() {}
 
 func (x *FenceNode) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4651,7 +4979,11 @@ func (x *FenceNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceNode.ProtoReflect.Descriptor instead.
 func (*FenceNode) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *FenceNode) GetNode() uint32 {
@@ -4704,7 +5036,11 @@ type SuspectNode struct {
 
 func (x *SuspectNode) Reset() {
 	*x = SuspectNode{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4716,7 +5052,11 @@ func (x *SuspectNode) String() string {
 func (*SuspectNode) ProtoMessage() {}
 
 func (x *SuspectNode) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4729,7 +5069,11 @@ func (x *SuspectNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SuspectNode.ProtoReflect.Descriptor instead.
 func (*SuspectNode) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *SuspectNode) GetNode() uint32 {
@@ -4764,7 +5108,11 @@ type AssignWitnesses struct {
 
 func (x *AssignWitnesses) Reset() {
 	*x = AssignWitnesses{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4776,7 +5124,11 @@ func (x *AssignWitnesses) String() string {
 func (*AssignWitnesses) ProtoMessage() {}
 
 func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4789,7 +5141,11 @@ func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignWitnesses.ProtoReflect.Descriptor instead.
 func (*AssignWitnesses) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *AssignWitnesses) GetChanges() []*WitnessChange {
@@ -4814,7 +5170,11 @@ type WitnessChange struct {
 
 func (x *WitnessChange) Reset() {
 	*x = WitnessChange{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4826,7 +5186,11 @@ func (x *WitnessChange) String() string {
 func (*WitnessChange) ProtoMessage() {}
 
 func (x *WitnessChange) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4839,7 +5203,11 @@ func (x *WitnessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WitnessChange.ProtoReflect.Descriptor instead.
 func (*WitnessChange) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *WitnessChange) GetNode() uint32 {
@@ -4876,7 +5244,11 @@ type Outage struct {
 
 func (x *Outage) Reset() {
 	*x = Outage{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4888,7 +5260,11 @@ func (x *Outage) String() string {
 func (*Outage) ProtoMessage() {}
 
 func (x *Outage) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4901,7 +5277,11 @@ func (x *Outage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outage.ProtoReflect.Descriptor instead.
 func (*Outage) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *Outage) GetStartTime() *timestamppb.Timestamp {
@@ -4931,7 +5311,11 @@ type CommitCheckpoint struct {
 
 func (x *CommitCheckpoint) Reset() {
 	*x = CommitCheckpoint{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4943,7 +5327,11 @@ func (x *CommitCheckpoint) String() string {
 func (*CommitCheckpoint) ProtoMessage() {}
 
 func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4956,7 +5344,11 @@ func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpoint.ProtoReflect.Descriptor instead.
 func (*CommitCheckpoint) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *CommitCheckpoint) GetCheckpoint() *v1.Checkpoint {
@@ -4984,7 +5376,11 @@ type UpdateCheckpoint struct {
 
 func (x *UpdateCheckpoint) Reset() {
 	*x = UpdateCheckpoint{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4996,7 +5392,11 @@ func (x *UpdateCheckpoint) String() string {
 func (*UpdateCheckpoint) ProtoMessage() {}
 
 func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5009,7 +5409,11 @@ func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpoint.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpoint) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *UpdateCheckpoint) GetRequest() *v1.UpdateCheckpointRequest {
@@ -5032,7 +5436,11 @@ type ReleaseNodes struct {
 
 func (x *ReleaseNodes) Reset() {
 	*x = ReleaseNodes{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5044,7 +5452,11 @@ func (x *ReleaseNodes) String() string {
 func (*ReleaseNodes) ProtoMessage() {}
 
 func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5057,7 +5469,11 @@ func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseNodes.ProtoReflect.Descriptor instead.
 func (*ReleaseNodes) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *ReleaseNodes) GetJobId() uint32 {
@@ -5099,7 +5515,11 @@ type NoticeAttempt struct {
 
 func (x *NoticeAttempt) Reset() {
 	*x = NoticeAttempt{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5111,7 +5531,11 @@ func (x *NoticeAttempt) String() string {
 func (*NoticeAttempt) ProtoMessage() {}
 
 func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5124,7 +5548,11 @@ func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeAttempt.ProtoReflect.Descriptor instead.
 func (*NoticeAttempt) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *NoticeAttempt) GetJobId() uint32 {
@@ -5194,7 +5622,11 @@ type UpdateNodes struct {
 
 func (x *UpdateNodes) Reset() {
 	*x = UpdateNodes{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5206,7 +5638,11 @@ func (x *UpdateNodes) String() string {
 func (*UpdateNodes) ProtoMessage() {}
 
 func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5219,7 +5655,11 @@ func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodes.ProtoReflect.Descriptor instead.
 func (*UpdateNodes) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *UpdateNodes) GetRequest() *v1.UpdateNodesRequest {
@@ -5248,7 +5688,11 @@ type AdministerNodes struct {
 
 func (x *AdministerNodes) Reset() {
 	*x = AdministerNodes{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5260,7 +5704,11 @@ func (x *AdministerNodes) String() string {
 func (*AdministerNodes) ProtoMessage() {}
 
 func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5273,7 +5721,11 @@ func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdministerNodes.ProtoReflect.Descriptor instead.
 func (*AdministerNodes) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *AdministerNodes) GetRequest() isAdministerNodes_Request {
@@ -5386,7 +5838,11 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5398,7 +5854,11 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5411,7 +5871,11 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *Configure) GetConfiguration() *v1.Configuration {
@@ -5460,7 +5924,11 @@ type PutBlob struct {
 
 func (x *PutBlob) Reset() {
 	*x = PutBlob{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5472,7 +5940,11 @@ func (x *PutBlob) String() string {
 func (*PutBlob) ProtoMessage() {}
 
 func (x *PutBlob) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5485,7 +5957,11 @@ func (x *PutBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlob.ProtoReflect.Descriptor instead.
 func (*PutBlob) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *PutBlob) GetPiece() *v1.PutBlobRequest {
@@ -5508,7 +5984,11 @@ type AnnounceMember struct {
 
 func (x *AnnounceMember) Reset() {
 	*x = AnnounceMember{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5520,7 +6000,11 @@ func (x *AnnounceMember) String() string {
 func (*AnnounceMember) ProtoMessage() {}
 
 func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5533,7 +6017,11 @@ func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceMember.ProtoReflect.Descriptor instead.
 func (*AnnounceMember) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *AnnounceMember) GetMember() *v1.Member {
@@ -5561,7 +6049,11 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5573,7 +6065,11 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5586,7 +6082,11 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -5611,7 +6111,11 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5623,7 +6127,11 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5636,7 +6144,11 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *Tick) GetMarkDigest() bool {
@@ -5673,7 +6185,11 @@ type ExplainJobs struct {
 
 func (x *ExplainJobs) Reset() {
 	*x = ExplainJobs{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5685,7 +6201,11 @@ func (x *ExplainJobs) String() string {
 func (*ExplainJobs) ProtoMessage() {}
 
 func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5698,7 +6218,11 @@ func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainJobs.ProtoReflect.Descriptor instead.
 func (*ExplainJobs) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *ExplainJobs) GetReasons() []*JobReason {
@@ -5732,7 +6256,11 @@ type StepProgress struct {
 
 func (x *StepProgress) Reset() {
 	*x = StepProgress{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5744,7 +6272,11 @@ func (x *StepProgress) String() string {
 func (*StepProgress) ProtoMessage() {}
 
 func (x *StepProgress) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5757,7 +6289,11 @@ func (x *StepProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepProgress.ProtoReflect.Descriptor instead.
 func (*StepProgress) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *StepProgress) GetJobId() uint32 {
@@ -5805,7 +6341,11 @@ type JobReason struct {
 
 func (x *JobReason) Reset() {
 	*x = JobReason{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5817,7 +6357,11 @@ func (x *JobReason) String() string {
 func (*JobReason) ProtoMessage() {}
 
 func (x *JobReason) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5830,7 +6374,11 @@ func (x *JobReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReason.ProtoReflect.Descriptor instead.
 func (*JobReason) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *JobReason) GetJobId() uint32 {
@@ -5876,7 +6424,11 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5888,7 +6440,11 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5901,7 +6457,11 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *Prune) GetJobIds() []uint32 {
@@ -5936,7 +6496,11 @@ type ChangeAccounts struct {
 
 func (x *ChangeAccounts) Reset() {
 	*x = ChangeAccounts{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5948,7 +6512,11 @@ func (x *ChangeAccounts) String() string {
 func (*ChangeAccounts) ProtoMessage() {}
 
 func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5961,7 +6529,11 @@ func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccounts.ProtoReflect.Descriptor instead.
 func (*ChangeAccounts) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *ChangeAccounts) GetRequest() *v1.ChangeAccountsRequest {
@@ -5986,7 +6558,11 @@ type ChangeReservation struct {
 
 func (x *ChangeReservation) Reset() {
 	*x = ChangeReservation{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5998,7 +6574,11 @@ func (x *ChangeReservation) String() string {
 func (*ChangeReservation) ProtoMessage() {}
 
 func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6011,7 +6591,11 @@ func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservation.ProtoReflect.Descriptor instead.
 func (*ChangeReservation) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *ChangeReservation) GetRequest() *v1.ChangeReservationRequest {
@@ -6048,7 +6632,11 @@ type UserGroups struct {
 
 func (x *UserGroups) Reset() {
 	*x = UserGroups{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6060,7 +6648,11 @@ func (x *UserGroups) String() string {
 func (*UserGroups) ProtoMessage() {}
 
 func (x *UserGroups) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6073,7 +6665,11 @@ func (x *UserGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserGroups.ProtoReflect.Descriptor instead.
 func (*UserGroups) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *UserGroups) GetUser() string {
@@ -6107,7 +6703,11 @@ type PublishOutputs struct {
 
 func (x *PublishOutputs) Reset() {
 	*x = PublishOutputs{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6119,7 +6719,11 @@ func (x *PublishOutputs) String() string {
 func (*PublishOutputs) ProtoMessage() {}
 
 func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6132,7 +6736,11 @@ func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputs.ProtoReflect.Descriptor instead.
 func (*PublishOutputs) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *PublishOutputs) GetJobId() uint32 {
@@ -6179,7 +6787,11 @@ type ChangeJoinToken struct {
 
 func (x *ChangeJoinToken) Reset() {
 	*x = ChangeJoinToken{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6191,7 +6803,11 @@ func (x *ChangeJoinToken) String() string {
 func (*ChangeJoinToken) ProtoMessage() {}
 
 func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6204,7 +6820,11 @@ func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJoinToken.ProtoReflect.Descriptor instead.
 func (*ChangeJoinToken) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *ChangeJoinToken) GetChange() isChangeJoinToken_Change {
@@ -6263,7 +6883,11 @@ type RegisterHost struct {
 
 func (x *RegisterHost) Reset() {
 	*x = RegisterHost{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6275,7 +6899,11 @@ func (x *RegisterHost) String() string {
 func (*RegisterHost) ProtoMessage() {}
 
 func (x *RegisterHost) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6288,7 +6916,11 @@ func (x *RegisterHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterHost.ProtoReflect.Descriptor instead.
 func (*RegisterHost) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *RegisterHost) GetHost() *v1.Host {
@@ -6316,7 +6948,11 @@ type ChangeHosts struct {
 
 func (x *ChangeHosts) Reset() {
 	*x = ChangeHosts{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6328,7 +6964,11 @@ func (x *ChangeHosts) String() string {
 func (*ChangeHosts) ProtoMessage() {}
 
 func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6341,7 +6981,11 @@ func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeHosts.ProtoReflect.Descriptor instead.
 func (*ChangeHosts) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *ChangeHosts) GetRequest() *v1.ChangeHostsRequest {
@@ -6399,7 +7043,11 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6411,7 +7059,11 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6424,7 +7076,11 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *Entry) GetKey() string {
@@ -6952,7 +7608,11 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6964,7 +7624,11 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6977,7 +7641,11 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -7038,7 +7706,11 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7050,7 +7722,11 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7063,7 +7739,11 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *BlobRecord) GetSha256() string {
@@ -7128,7 +7808,11 @@ type FormerLease struct {
 
 func (x *FormerLease) Reset() {
 	*x = FormerLease{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7140,7 +7824,11 @@ func (x *FormerLease) String() string {
 func (*FormerLease) ProtoMessage() {}
 
 func (x *FormerLease) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7153,7 +7841,11 @@ func (x *FormerLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerLease.ProtoReflect.Descriptor instead.
 func (*FormerLease) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *FormerLease) GetDeadlineMs() uint64 {
@@ -7209,7 +7901,11 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[69]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7221,7 +7917,11 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[69]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7234,7 +7934,11 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *Cluster) GetClusterId() string {
@@ -7369,7 +8073,11 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[70]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7381,7 +8089,11 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[70]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7394,7 +8106,11 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *Record) GetItem() isRecord_Item {
@@ -7632,7 +8348,11 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7644,7 +8364,11 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7657,7 +8381,11 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *Ledger) GetJobId() uint32 {
@@ -7696,7 +8424,11 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[72]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7708,7 +8440,11 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[72]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7721,7 +8457,11 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{72}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *Tombstone) GetKind() string {
@@ -7762,7 +8502,11 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[73]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7774,7 +8518,11 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[73]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7787,7 +8535,11 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{73}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -7829,7 +8581,11 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[74]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7841,7 +8597,11 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[74]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7854,7 +8614,11 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{74}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -7879,7 +8643,11 @@ type ReviewRun struct {
 
 func (x *ReviewRun) Reset() {
 	*x = ReviewRun{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[75]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[72]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7891,7 +8659,11 @@ func (x *ReviewRun) String() string {
 func (*ReviewRun) ProtoMessage() {}
 
 func (x *ReviewRun) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[75]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[72]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7904,7 +8676,11 @@ func (x *ReviewRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRun.ProtoReflect.Descriptor instead.
 func (*ReviewRun) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{75}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{72}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *ReviewRun) GetJobId() uint32 {
@@ -7943,7 +8719,11 @@ type ReviewAttempt struct {
 
 func (x *ReviewAttempt) Reset() {
 	*x = ReviewAttempt{}
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[76]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[73]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7955,7 +8735,11 @@ func (x *ReviewAttempt) String() string {
 func (*ReviewAttempt) ProtoMessage() {}
 
 func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
+<<<<<<< HEAD
 	mi := &file_muster_log_v1_log_proto_msgTypes[76]
+=======
+	mi := &file_muster_log_v1_log_proto_msgTypes[73]
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7968,7 +8752,11 @@ func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewAttempt.ProtoReflect.Descriptor instead.
 func (*ReviewAttempt) Descriptor() ([]byte, []int) {
+<<<<<<< HEAD
 	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{76}
+=======
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{73}
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func (x *ReviewAttempt) GetJobId() uint32 {
@@ -8195,8 +8983,12 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"UpdateJobs\x129\n" +
 	"\arequest\x18\x01 \x01(\v2\x1f.muster.api.v1.UpdateJobRequestR\arequest\x122\n" +
+<<<<<<< HEAD
 	"\bhook_saw\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\ahookSaw\x123\n" +
 	"\bbookmark\x18\x03 \x01(\v2\x17.muster.log.v1.BookmarkR\bbookmark\"\xbe\x03\n" +
+=======
+	"\bhook_saw\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\ahookSaw\"\xe2\x03\n" +
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 	"\x05Place\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12)\n" +
@@ -8214,15 +9006,22 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	" \x01(\tR\vreservation\x12\x1a\n" +
 	"\bsuspends\x18\v \x03(\rR\bsuspends\x12!\n" +
 	"\ftime_limit_s\x18\xd4\x02 \x01(\rR\n" +
-	"timeLimitSB\x0e\n" +
-	"\f_array_index\"\xb2\x02\n" +
+	"timeLimitS\x12\"\n" +
+	"\rgroup_of_node\x18\f \x03(\rR\vgroupOfNodeB\x0e\n" +
+	"\f_array_index\"a\n" +
+	"\vPackedPorts\x12\x14\n" +
+	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12\x1f\n" +
+	"\valive_ports\x18\x02 \x03(\rR\n" +
+	"alivePorts\x12\x1b\n" +
+	"\tpmi_ports\x18\x03 \x03(\rR\bpmiPorts\"\xe6\x02\n" +
 	"\fStartAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x127\n" +
 	"\bprepared\x18\x03 \x03(\v2\x1b.muster.api.v1.PreparedNodeR\bprepared\x122\n" +
 	"\x06resume\x18\x04 \x01(\v2\x1a.muster.log.v1.ResumeCheckR\x06resume\x123\n" +
 	"\astorage\x18\x05 \x01(\v2\x19.muster.api.v1.JobStorageR\astorage\x12=\n" +
-	"\flocal_resume\x18\x06 \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\"t\n" +
+	"\flocal_resume\x18\x06 \x01(\v2\x1a.muster.api.v1.ResumePointR\vlocalResume\x122\n" +
+	"\x06packed\x18\a \x01(\v2\x1a.muster.log.v1.PackedPortsR\x06packed\"t\n" +
 	"\vResumeCheck\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12#\n" +
 	"\rmanifest_hash\x18\x02 \x01(\tR\fmanifestHash\x12\x12\n" +
@@ -8246,12 +9045,13 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04spec\x18\x02 \x01(\v2\x17.muster.api.v1.StepSpecR\x04spec\x120\n" +
 	"\x05blobs\x18\x03 \x03(\v2\x1a.muster.log.v1.BlobContentR\x05blobs\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\rR\aattempt\x122\n" +
-	"\x05trace\x18\xd2\x01 \x01(\v2\x1b.muster.api.v1.TraceContextR\x05trace\"\xa0\x01\n" +
+	"\x05trace\x18\xd2\x01 \x01(\v2\x1b.muster.api.v1.TraceContextR\x05trace\"\xd4\x01\n" +
 	"\tStartStep\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x17\n" +
 	"\astep_id\x18\x02 \x01(\rR\x06stepId\x12*\n" +
 	"\x05fence\x18\x03 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x127\n" +
-	"\bprepared\x18\x04 \x03(\v2\x1b.muster.api.v1.PreparedNodeR\bprepared\"\xd5\x01\n" +
+	"\bprepared\x18\x04 \x03(\v2\x1b.muster.api.v1.PreparedNodeR\bprepared\x122\n" +
+	"\x06packed\x18\x05 \x01(\v2\x1a.muster.log.v1.PackedPortsR\x06packed\"\xd5\x01\n" +
 	"\aEndStep\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x17\n" +
 	"\astep_id\x18\x02 \x01(\rR\x06stepId\x12*\n" +
@@ -8645,7 +9445,11 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
+<<<<<<< HEAD
 var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
+=======
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -8653,6 +9457,7 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*ReplaceNodes)(nil),                // 3: muster.log.v1.ReplaceNodes
 	(*ChangeSpares)(nil),                // 4: muster.log.v1.ChangeSpares
 	(*Result)(nil),                      // 5: muster.log.v1.Result
+<<<<<<< HEAD
 	(*Remainder)(nil),                   // 6: muster.log.v1.Remainder
 	(*Bookmark)(nil),                    // 7: muster.log.v1.Bookmark
 	(*ResolveDependencies)(nil),         // 8: muster.log.v1.ResolveDependencies
@@ -9091,6 +9896,438 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	250, // [250:250] is the sub-list for extension type_name
 	250, // [250:250] is the sub-list for extension extendee
 	0,   // [0:250] is the sub-list for field type_name
+=======
+	(*Bootstrap)(nil),                   // 6: muster.log.v1.Bootstrap
+	(*TermStart)(nil),                   // 7: muster.log.v1.TermStart
+	(*Position)(nil),                    // 8: muster.log.v1.Position
+	(*Rollback)(nil),                    // 9: muster.log.v1.Rollback
+	(*SubmitJobs)(nil),                  // 10: muster.log.v1.SubmitJobs
+	(*BlobContent)(nil),                 // 11: muster.log.v1.BlobContent
+	(*CancelJobs)(nil),                  // 12: muster.log.v1.CancelJobs
+	(*UpdateJobs)(nil),                  // 13: muster.log.v1.UpdateJobs
+	(*Place)(nil),                       // 14: muster.log.v1.Place
+	(*PackedPorts)(nil),                 // 15: muster.log.v1.PackedPorts
+	(*StartAttempt)(nil),                // 16: muster.log.v1.StartAttempt
+	(*ResumeCheck)(nil),                 // 17: muster.log.v1.ResumeCheck
+	(*EndAttempt)(nil),                  // 18: muster.log.v1.EndAttempt
+	(*CreateStep)(nil),                  // 19: muster.log.v1.CreateStep
+	(*StartStep)(nil),                   // 20: muster.log.v1.StartStep
+	(*EndStep)(nil),                     // 21: muster.log.v1.EndStep
+	(*TaskReport)(nil),                  // 22: muster.log.v1.TaskReport
+	(*CheckpointSeen)(nil),              // 23: muster.log.v1.CheckpointSeen
+	(*Hung)(nil),                        // 24: muster.log.v1.Hung
+	(*Progressed)(nil),                  // 25: muster.log.v1.Progressed
+	(*StepEnded)(nil),                   // 26: muster.log.v1.StepEnded
+	(*AttemptReaped)(nil),               // 27: muster.log.v1.AttemptReaped
+	(*HangInspected)(nil),               // 28: muster.log.v1.HangInspected
+	(*ReviewRepair)(nil),                // 29: muster.log.v1.ReviewRepair
+	(*PrepareFailed)(nil),               // 30: muster.log.v1.PrepareFailed
+	(*ReportTasks)(nil),                 // 31: muster.log.v1.ReportTasks
+	(*ReportHealth)(nil),                // 32: muster.log.v1.ReportHealth
+	(*JoinNode)(nil),                    // 33: muster.log.v1.JoinNode
+	(*LoseNode)(nil),                    // 34: muster.log.v1.LoseNode
+	(*FenceNode)(nil),                   // 35: muster.log.v1.FenceNode
+	(*SuspectNode)(nil),                 // 36: muster.log.v1.SuspectNode
+	(*AssignWitnesses)(nil),             // 37: muster.log.v1.AssignWitnesses
+	(*WitnessChange)(nil),               // 38: muster.log.v1.WitnessChange
+	(*Outage)(nil),                      // 39: muster.log.v1.Outage
+	(*CommitCheckpoint)(nil),            // 40: muster.log.v1.CommitCheckpoint
+	(*UpdateCheckpoint)(nil),            // 41: muster.log.v1.UpdateCheckpoint
+	(*ReleaseNodes)(nil),                // 42: muster.log.v1.ReleaseNodes
+	(*NoticeAttempt)(nil),               // 43: muster.log.v1.NoticeAttempt
+	(*UpdateNodes)(nil),                 // 44: muster.log.v1.UpdateNodes
+	(*AdministerNodes)(nil),             // 45: muster.log.v1.AdministerNodes
+	(*Configure)(nil),                   // 46: muster.log.v1.Configure
+	(*PutBlob)(nil),                     // 47: muster.log.v1.PutBlob
+	(*AnnounceMember)(nil),              // 48: muster.log.v1.AnnounceMember
+	(*RaiseLevel)(nil),                  // 49: muster.log.v1.RaiseLevel
+	(*Tick)(nil),                        // 50: muster.log.v1.Tick
+	(*ExplainJobs)(nil),                 // 51: muster.log.v1.ExplainJobs
+	(*StepProgress)(nil),                // 52: muster.log.v1.StepProgress
+	(*JobReason)(nil),                   // 53: muster.log.v1.JobReason
+	(*Prune)(nil),                       // 54: muster.log.v1.Prune
+	(*ChangeAccounts)(nil),              // 55: muster.log.v1.ChangeAccounts
+	(*ChangeReservation)(nil),           // 56: muster.log.v1.ChangeReservation
+	(*UserGroups)(nil),                  // 57: muster.log.v1.UserGroups
+	(*PublishOutputs)(nil),              // 58: muster.log.v1.PublishOutputs
+	(*ChangeJoinToken)(nil),             // 59: muster.log.v1.ChangeJoinToken
+	(*RegisterHost)(nil),                // 60: muster.log.v1.RegisterHost
+	(*ChangeHosts)(nil),                 // 61: muster.log.v1.ChangeHosts
+	(*Entry)(nil),                       // 62: muster.log.v1.Entry
+	(*RequestRecord)(nil),               // 63: muster.log.v1.RequestRecord
+	(*BlobRecord)(nil),                  // 64: muster.log.v1.BlobRecord
+	(*FormerLease)(nil),                 // 65: muster.log.v1.FormerLease
+	(*Cluster)(nil),                     // 66: muster.log.v1.Cluster
+	(*Record)(nil),                      // 67: muster.log.v1.Record
+	(*Ledger)(nil),                      // 68: muster.log.v1.Ledger
+	(*Tombstone)(nil),                   // 69: muster.log.v1.Tombstone
+	(*SnapshotHeader)(nil),              // 70: muster.log.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),             // 71: muster.log.v1.SnapshotTrailer
+	(*ReviewRun)(nil),                   // 72: muster.log.v1.ReviewRun
+	(*ReviewAttempt)(nil),               // 73: muster.log.v1.ReviewAttempt
+	(*timestamppb.Timestamp)(nil),       // 74: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 75: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 76: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 77: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 78: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 79: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 80: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 81: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 82: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 83: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 84: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 85: muster.log.v1.AcknowledgeWebhook
+	(*AnnounceAttention)(nil),           // 86: muster.log.v1.AnnounceAttention
+	(*RecordAudit)(nil),                 // 87: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 88: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 89: muster.log.v1.ChangePower
+	(*v1.Fence)(nil),                    // 90: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 91: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 92: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 93: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 94: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 95: muster.api.v1.SubmitResult
+	(*v1.Configuration)(nil),            // 96: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 97: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 98: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 99: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 100: muster.log.v1.SubmissionKey
+	(*v1.ArrayElements)(nil),            // 101: muster.api.v1.ArrayElements
+	(*v1.UpdateJobRequest)(nil),         // 102: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 103: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 104: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 105: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 106: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 107: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 108: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 109: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 110: muster.api.v1.InfrastructureFault
+	(*v1.BadOutput)(nil),                // 111: muster.api.v1.BadOutput
+	(*v1.PairAnswer)(nil),               // 112: muster.api.v1.PairAnswer
+	(*v1.AttemptWarning)(nil),           // 113: muster.api.v1.AttemptWarning
+	(*v1.Finding)(nil),                  // 114: muster.api.v1.Finding
+	(*v1.TrainingEnd)(nil),              // 115: muster.api.v1.TrainingEnd
+	(*v1.LossRange)(nil),                // 116: muster.api.v1.LossRange
+	(*v1.Checkpoint)(nil),               // 117: muster.api.v1.Checkpoint
+	(*v1.FiniteLoss)(nil),               // 118: muster.api.v1.FiniteLoss
+	(*v1.TaskExit)(nil),                 // 119: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 120: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 121: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 122: muster.api.v1.StorageFault
+	(*v1.ProgramError)(nil),             // 123: muster.api.v1.ProgramError
+	(v1.NoticeSight)(0),                 // 124: muster.api.v1.NoticeSight
+	(*v1.GpuUsage)(nil),                 // 125: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 126: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 127: muster.api.v1.Stack
+	(*v1.CollectiveLag)(nil),            // 128: muster.api.v1.CollectiveLag
+	(*v1.WorkSigns)(nil),                // 129: muster.api.v1.WorkSigns
+	(*v1.RepairResult)(nil),             // 130: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 131: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 132: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 133: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 134: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 135: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 136: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 137: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 138: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 139: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 140: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 141: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 142: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 143: muster.api.v1.ChangeAccountsRequest
+	(*v1.FollowedFile)(nil),             // 144: muster.api.v1.FollowedFile
+	(*v1.PutBlobRequest)(nil),           // 145: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 146: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 147: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 148: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 149: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 150: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 151: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 152: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 153: muster.api.v1.Account
+	(*v1.User)(nil),                     // 154: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 155: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 156: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 157: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 158: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 159: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 160: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 161: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 162: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 163: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 164: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 165: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 166: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 167: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 168: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 169: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 170: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 171: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 172: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 173: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 174: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 175: muster.api.v1.PoolStatus
+	(*MachineRecord)(nil),               // 176: muster.log.v1.MachineRecord
+	(*v1.ReservationUsage)(nil),         // 177: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 178: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 179: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 180: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 181: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 182: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 183: muster.api.v1.Node
+}
+var file_muster_log_v1_log_proto_depIdxs = []int32{
+	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
+	74,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	75,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	76,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	10,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
+	12,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
+	13,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
+	14,  // 7: muster.log.v1.Command.place:type_name -> muster.log.v1.Place
+	16,  // 8: muster.log.v1.Command.start_attempt:type_name -> muster.log.v1.StartAttempt
+	18,  // 9: muster.log.v1.Command.end_attempt:type_name -> muster.log.v1.EndAttempt
+	19,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
+	20,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
+	21,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
+	31,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
+	33,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
+	34,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
+	35,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
+	44,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
+	46,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
+	47,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
+	48,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
+	49,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
+	50,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
+	51,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
+	54,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
+	6,   // 25: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
+	32,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
+	36,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
+	40,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
+	41,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
+	42,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
+	43,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
+	55,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
+	56,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
+	58,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
+	77,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	78,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	45,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
+	59,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
+	60,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
+	61,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
+	79,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	80,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	81,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	82,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	83,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	84,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	85,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	86,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
+	87,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	88,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	89,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	37,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
+	4,   // 53: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
+	3,   // 54: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
+	2,   // 55: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
+	57,  // 56: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
+	73,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
+	29,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
+	72,  // 59: muster.log.v1.Command.review_run:type_name -> muster.log.v1.ReviewRun
+	90,  // 60: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	91,  // 61: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	90,  // 62: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	92,  // 63: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	90,  // 64: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	92,  // 65: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	93,  // 66: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	94,  // 67: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	95,  // 68: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	93,  // 69: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	96,  // 70: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	9,   // 71: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	74,  // 72: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	94,  // 73: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	7,   // 74: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	74,  // 75: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	8,   // 76: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	8,   // 77: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	97,  // 78: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	98,  // 79: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	11,  // 80: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	99,  // 81: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	100, // 82: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	101, // 83: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	102, // 84: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	94,  // 85: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	92,  // 86: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	92,  // 87: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	90,  // 88: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	103, // 89: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	17,  // 90: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	104, // 91: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	105, // 92: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	15,  // 93: muster.log.v1.StartAttempt.packed:type_name -> muster.log.v1.PackedPorts
+	90,  // 94: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	106, // 95: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	74,  // 96: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	107, // 97: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	11,  // 98: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	99,  // 99: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	90,  // 100: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	103, // 101: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	15,  // 102: muster.log.v1.StartStep.packed:type_name -> muster.log.v1.PackedPorts
+	90,  // 103: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	108, // 104: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	90,  // 105: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	26,  // 106: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	27,  // 107: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	30,  // 108: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	23,  // 109: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	24,  // 110: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	25,  // 111: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	109, // 112: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	110, // 113: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	28,  // 114: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
+	111, // 115: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
+	105, // 116: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
+	112, // 117: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
+	113, // 118: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
+	114, // 119: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
+	115, // 120: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
+	116, // 121: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
+	117, // 122: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	74,  // 123: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
+	118, // 124: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	74,  // 125: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
+	116, // 126: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
+	119, // 127: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	74,  // 128: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	120, // 129: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	121, // 130: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	122, // 131: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	94,  // 132: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	123, // 133: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
+	124, // 134: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
+	125, // 135: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	126, // 136: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	74,  // 137: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	127, // 138: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	128, // 139: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
+	129, // 140: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
+	130, // 141: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	122, // 142: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	131, // 143: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	22,  // 144: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	131, // 145: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	132, // 146: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	130, // 147: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	133, // 148: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	131, // 149: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	38,  // 150: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	94,  // 151: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	134, // 152: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	74,  // 153: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	74,  // 154: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	117, // 155: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	135, // 156: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	90,  // 157: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	136, // 158: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	137, // 159: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	138, // 160: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	139, // 161: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	140, // 162: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	141, // 163: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	142, // 164: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	96,  // 165: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	94,  // 166: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	143, // 167: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	144, // 168: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
+	145, // 169: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	146, // 170: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	53,  // 171: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	52,  // 172: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	90,  // 173: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	147, // 174: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	148, // 175: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	74,  // 176: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	143, // 177: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	149, // 178: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	94,  // 179: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	150, // 180: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	151, // 181: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	152, // 182: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	94,  // 183: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	153, // 184: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	154, // 185: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	155, // 186: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	156, // 187: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	157, // 188: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	158, // 189: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	159, // 190: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	151, // 191: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	160, // 192: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	161, // 193: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	162, // 194: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	163, // 195: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	164, // 196: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	165, // 197: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	166, // 198: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	167, // 199: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	168, // 200: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	169, // 201: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	170, // 202: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	171, // 203: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	172, // 204: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	173, // 205: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	174, // 206: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	175, // 207: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	176, // 208: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
+	57,  // 209: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	177, // 210: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	178, // 211: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	179, // 212: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	75,  // 213: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 214: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	74,  // 215: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	74,  // 216: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	94,  // 217: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	74,  // 218: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	96,  // 219: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	94,  // 220: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	74,  // 221: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	94,  // 222: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	74,  // 223: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	7,   // 224: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	9,   // 225: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	39,  // 226: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	65,  // 227: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	70,  // 228: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	66,  // 229: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	180, // 230: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	181, // 231: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	182, // 232: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	183, // 233: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	146, // 234: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	64,  // 235: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	63,  // 236: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	71,  // 237: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	69,  // 238: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	68,  // 239: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	62,  // 240: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	94,  // 241: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	117, // 242: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	94,  // 243: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	94,  // 244: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	245, // [245:245] is the sub-list for method output_type
+	245, // [245:245] is the sub-list for method input_type
+	245, // [245:245] is the sub-list for extension type_name
+	245, // [245:245] is the sub-list for extension extendee
+	0,   // [0:245] is the sub-list for field type_name
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -9168,9 +10405,15 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ReviewRun)(nil),
 		(*Command_ResolveDependencies)(nil),
 	}
+<<<<<<< HEAD
 	file_muster_log_v1_log_proto_msgTypes[16].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[18].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[25].OneofWrappers = []any{
+=======
+	file_muster_log_v1_log_proto_msgTypes[12].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[14].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[22].OneofWrappers = []any{
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 		(*TaskReport_StepEnded)(nil),
 		(*TaskReport_AttemptReaped)(nil),
 		(*TaskReport_PrepareFailed)(nil),
@@ -9190,22 +10433,38 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_LastLosses)(nil),
 		(*TaskReport_EvaluatedReplaced)(nil),
 	}
+<<<<<<< HEAD
 	file_muster_log_v1_log_proto_msgTypes[27].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[36].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[48].OneofWrappers = []any{
+=======
+	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[25].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[45].OneofWrappers = []any{
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 		(*AdministerNodes_Remove)(nil),
 		(*AdministerNodes_Reboot)(nil),
 		(*AdministerNodes_CancelReboot)(nil),
 		(*AdministerNodes_AcceptHardware)(nil),
 		(*AdministerNodes_RecordRepair)(nil),
 	}
+<<<<<<< HEAD
 	file_muster_log_v1_log_proto_msgTypes[62].OneofWrappers = []any{
 		(*ChangeJoinToken_Create)(nil),
 		(*ChangeJoinToken_Revoke)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[65].OneofWrappers = []any{
+=======
+	file_muster_log_v1_log_proto_msgTypes[59].OneofWrappers = []any{
+		(*ChangeJoinToken_Create)(nil),
+		(*ChangeJoinToken_Revoke)(nil),
+	}
+	file_muster_log_v1_log_proto_msgTypes[62].OneofWrappers = []any{
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 		(*Entry_Account)(nil),
 		(*Entry_User)(nil),
 		(*Entry_Qos)(nil),
@@ -9237,7 +10496,11 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_NodeEvent)(nil),
 		(*Entry_DependencyReview)(nil),
 	}
+<<<<<<< HEAD
 	file_muster_log_v1_log_proto_msgTypes[70].OneofWrappers = []any{
+=======
+	file_muster_log_v1_log_proto_msgTypes[67].OneofWrappers = []any{
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Job)(nil),
@@ -9258,7 +10521,11 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
+<<<<<<< HEAD
 			NumMessages:   77,
+=======
+			NumMessages:   74,
+>>>>>>> c359d3b6 (proto: add the messages of a wide launch)
 			NumExtensions: 0,
 			NumServices:   0,
 		},

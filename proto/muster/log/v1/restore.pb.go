@@ -329,7 +329,11 @@ type AdoptAttempt struct {
 	// The job's script, environment and inputs, as far as a node still has them.
 	Blobs [][]byte `protobuf:"bytes,9,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	// Running jobs that were suspended for it, and lend it their CPUs.
-	Suspends      []uint32 `protobuf:"varint,10,rep,packed,name=suspends,proto3" json:"suspends,omitempty"`
+	Suspends []uint32 `protobuf:"varint,10,rep,packed,name=suspends,proto3" json:"suspends,omitempty"`
+	// prepared is left out, because it would only repeat the nodes' records (feature level 13).
+	OmitsPrepared bool `protobuf:"varint,11,opt,name=omits_prepared,json=omitsPrepared,proto3" json:"omits_prepared,omitempty"`
+	// As in Place (feature level 13).
+	GroupOfNode   []uint32 `protobuf:"varint,12,rep,packed,name=group_of_node,json=groupOfNode,proto3" json:"group_of_node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -430,6 +434,20 @@ func (x *AdoptAttempt) GetBlobs() [][]byte {
 func (x *AdoptAttempt) GetSuspends() []uint32 {
 	if x != nil {
 		return x.Suspends
+	}
+	return nil
+}
+
+func (x *AdoptAttempt) GetOmitsPrepared() bool {
+	if x != nil {
+		return x.OmitsPrepared
+	}
+	return false
+}
+
+func (x *AdoptAttempt) GetGroupOfNode() []uint32 {
+	if x != nil {
+		return x.GroupOfNode
 	}
 	return nil
 }
@@ -1005,7 +1023,7 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"\x06finish\x18\x05 \x01(\v2\x1c.muster.log.v1.FinishRestoreH\x00R\x06finish\x128\n" +
 	"\brecommit\x18\x06 \x01(\v2\x1a.muster.log.v1.PastAttemptH\x00R\brecommit\x128\n" +
 	"\x06revoke\x18\a \x01(\v2\x1e.muster.log.v1.LostRevocationsH\x00R\x06revokeB\x06\n" +
-	"\x04step\"\xae\x03\n" +
+	"\x04step\"\xf9\x03\n" +
 	"\fAdoptAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x126\n" +
@@ -1019,7 +1037,9 @@ const file_muster_log_v1_restore_proto_rawDesc = "" +
 	"\x05steps\x18\b \x03(\v2\x13.muster.api.v1.StepR\x05steps\x12\x14\n" +
 	"\x05blobs\x18\t \x03(\fR\x05blobs\x12\x1a\n" +
 	"\bsuspends\x18\n" +
-	" \x03(\rR\bsuspends\"E\n" +
+	" \x03(\rR\bsuspends\x12%\n" +
+	"\x0eomits_prepared\x18\v \x01(\bR\romitsPrepared\x12\"\n" +
+	"\rgroup_of_node\x18\f \x03(\rR\vgroupOfNode\"E\n" +
 	"\vHoldStarted\x126\n" +
 	"\battempts\x18\x01 \x03(\v2\x1a.muster.log.v1.PastAttemptR\battempts\"\x7f\n" +
 	"\rFinishRestore\x12)\n" +

@@ -251,7 +251,7 @@ func (x FanOutEvent_Result) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FanOutEvent_Result.Descriptor instead.
 func (FanOutEvent_Result) EnumDescriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{41, 0}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{42, 0}
 }
 
 // JoinRequest introduces an agent. It is repeated until it is answered.
@@ -549,6 +549,8 @@ type ActualStep struct {
 	// How far its image is; empty unless the node resolves or fetches one. Meanwhile the prepare timeout does not run: the agent has a
 	// time limit of its own for that.
 	ImageProgress string `protobuf:"bytes,320,opt,name=image_progress,json=imageProgress,proto3" json:"image_progress,omitempty"`
+	// As in the supervisor's StepState. The prepare timeout starts again when a node of the step opens another file (feature level 13).
+	OpenedFiles   uint32 `protobuf:"varint,321,opt,name=opened_files,json=openedFiles,proto3" json:"opened_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -637,6 +639,13 @@ func (x *ActualStep) GetImageProgress() string {
 		return x.ImageProgress
 	}
 	return ""
+}
+
+func (x *ActualStep) GetOpenedFiles() uint32 {
+	if x != nil {
+		return x.OpenedFiles
+	}
+	return 0
 }
 
 // StepFailure is the end of a task that ends its step everywhere: an error where the user asked for that, a program that could not be executed,
@@ -1190,8 +1199,10 @@ type SyncRequest struct {
 	Repair *v1.RepairResult `protobuf:"bytes,21,opt,name=repair,proto3" json:"repair,omitempty"`
 	// The agent reads DesiredStep.folded_tasks_per_node (feature level 10).
 	TakesFoldedCounts bool `protobuf:"varint,22,opt,name=takes_folded_counts,json=takesFoldedCounts,proto3" json:"takes_folded_counts,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Set if the agent reads SyncResponse.lists (feature level 13).
+	KnownLists    *KnownLists `protobuf:"bytes,23,opt,name=known_lists,json=knownLists,proto3" json:"known_lists,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SyncRequest) Reset() {
@@ -1406,6 +1417,59 @@ func (x *SyncRequest) GetTakesFoldedCounts() bool {
 	return false
 }
 
+func (x *SyncRequest) GetKnownLists() *KnownLists {
+	if x != nil {
+		return x.KnownLists
+	}
+	return nil
+}
+
+// KnownLists names the long lists that an agent has from earlier responses.
+type KnownLists struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Keys of SyncResponse.lists.
+	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KnownLists) Reset() {
+	*x = KnownLists{}
+	mi := &file_muster_node_v1_node_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KnownLists) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KnownLists) ProtoMessage() {}
+
+func (x *KnownLists) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_node_v1_node_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KnownLists.ProtoReflect.Descriptor instead.
+func (*KnownLists) Descriptor() ([]byte, []int) {
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *KnownLists) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 // Activity is how busy an attempt is on one node.
 type Activity struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1425,7 +1489,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[11]
+	mi := &file_muster_node_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1437,7 +1501,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[11]
+	mi := &file_muster_node_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1450,7 +1514,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Activity) GetJobId() uint32 {
@@ -1503,7 +1567,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[12]
+	mi := &file_muster_node_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1515,7 +1579,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[12]
+	mi := &file_muster_node_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1528,7 +1592,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Grant) GetSequence() uint64 {
@@ -1583,7 +1647,7 @@ type DesiredStep struct {
 
 func (x *DesiredStep) Reset() {
 	*x = DesiredStep{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[13]
+	mi := &file_muster_node_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1659,7 @@ func (x *DesiredStep) String() string {
 func (*DesiredStep) ProtoMessage() {}
 
 func (x *DesiredStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[13]
+	mi := &file_muster_node_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1672,7 @@ func (x *DesiredStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredStep.ProtoReflect.Descriptor instead.
 func (*DesiredStep) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DesiredStep) GetStep() *v1.Step {
@@ -1705,7 +1769,7 @@ type DesiredComponent struct {
 
 func (x *DesiredComponent) Reset() {
 	*x = DesiredComponent{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[14]
+	mi := &file_muster_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1717,7 +1781,7 @@ func (x *DesiredComponent) String() string {
 func (*DesiredComponent) ProtoMessage() {}
 
 func (x *DesiredComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[14]
+	mi := &file_muster_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1730,7 +1794,7 @@ func (x *DesiredComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredComponent.ProtoReflect.Descriptor instead.
 func (*DesiredComponent) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DesiredComponent) GetNodeList() string {
@@ -1782,7 +1846,7 @@ type DesiredPairTest struct {
 
 func (x *DesiredPairTest) Reset() {
 	*x = DesiredPairTest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[15]
+	mi := &file_muster_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1794,7 +1858,7 @@ func (x *DesiredPairTest) String() string {
 func (*DesiredPairTest) ProtoMessage() {}
 
 func (x *DesiredPairTest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[15]
+	mi := &file_muster_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1807,7 +1871,7 @@ func (x *DesiredPairTest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredPairTest.ProtoReflect.Descriptor instead.
 func (*DesiredPairTest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DesiredPairTest) GetWantsAnswer() bool {
@@ -1981,7 +2045,7 @@ type DesiredAttempt struct {
 
 func (x *DesiredAttempt) Reset() {
 	*x = DesiredAttempt{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[16]
+	mi := &file_muster_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1993,7 +2057,7 @@ func (x *DesiredAttempt) String() string {
 func (*DesiredAttempt) ProtoMessage() {}
 
 func (x *DesiredAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[16]
+	mi := &file_muster_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2006,7 +2070,7 @@ func (x *DesiredAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredAttempt.ProtoReflect.Descriptor instead.
 func (*DesiredAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DesiredAttempt) GetJob() *v1.Job {
@@ -2434,7 +2498,7 @@ type DesiredWatch struct {
 
 func (x *DesiredWatch) Reset() {
 	*x = DesiredWatch{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[17]
+	mi := &file_muster_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2446,7 +2510,7 @@ func (x *DesiredWatch) String() string {
 func (*DesiredWatch) ProtoMessage() {}
 
 func (x *DesiredWatch) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[17]
+	mi := &file_muster_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2459,7 +2523,7 @@ func (x *DesiredWatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredWatch.ProtoReflect.Descriptor instead.
 func (*DesiredWatch) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DesiredWatch) GetLastSignTime() *timestamppb.Timestamp {
@@ -2511,7 +2575,7 @@ type DesiredRetention struct {
 
 func (x *DesiredRetention) Reset() {
 	*x = DesiredRetention{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[18]
+	mi := &file_muster_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2523,7 +2587,7 @@ func (x *DesiredRetention) String() string {
 func (*DesiredRetention) ProtoMessage() {}
 
 func (x *DesiredRetention) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[18]
+	mi := &file_muster_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2536,7 +2600,7 @@ func (x *DesiredRetention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DesiredRetention.ProtoReflect.Descriptor instead.
 func (*DesiredRetention) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DesiredRetention) GetPrunable() []*v1.Checkpoint {
@@ -2605,14 +2669,17 @@ type SyncResponse struct {
 	// Those of SyncRequest.local_dir_jobs that have released the node.
 	ReleasedJobs []uint32 `protobuf:"varint,20,rep,packed,name=released_jobs,json=releasedJobs,proto3" json:"released_jobs,omitempty"`
 	// The node's repair, while the agent is to act or to test (feature level 10).
-	Repair        *v1.NodeRepair `protobuf:"bytes,21,opt,name=repair,proto3" json:"repair,omitempty"`
+	Repair *v1.NodeRepair `protobuf:"bytes,21,opt,name=repair,proto3" json:"repair,omitempty"`
+	// If the request had known_lists, a key stands in the orders for each long node list or list of counts. These are the lists that the
+	// agent does not know, by key (feature level 13).
+	Lists         map[string]string `protobuf:"bytes,22,rep,name=lists,proto3" json:"lists,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SyncResponse) Reset() {
 	*x = SyncResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[19]
+	mi := &file_muster_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2624,7 +2691,7 @@ func (x *SyncResponse) String() string {
 func (*SyncResponse) ProtoMessage() {}
 
 func (x *SyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[19]
+	mi := &file_muster_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2637,7 +2704,7 @@ func (x *SyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncResponse.ProtoReflect.Descriptor instead.
 func (*SyncResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SyncResponse) GetRevision() *v1.Revision {
@@ -2808,6 +2875,13 @@ func (x *SyncResponse) GetRepair() *v1.NodeRepair {
 	return nil
 }
 
+func (x *SyncResponse) GetLists() map[string]string {
+	if x != nil {
+		return x.Lists
+	}
+	return nil
+}
+
 // ReadOutputRequest reads what tasks of a step wrote on this node.
 type ReadOutputRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2836,7 +2910,7 @@ type ReadOutputRequest struct {
 
 func (x *ReadOutputRequest) Reset() {
 	*x = ReadOutputRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[20]
+	mi := &file_muster_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2848,7 +2922,7 @@ func (x *ReadOutputRequest) String() string {
 func (*ReadOutputRequest) ProtoMessage() {}
 
 func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[20]
+	mi := &file_muster_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2861,7 +2935,7 @@ func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputRequest.ProtoReflect.Descriptor instead.
 func (*ReadOutputRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReadOutputRequest) GetJobId() uint32 {
@@ -2942,7 +3016,7 @@ type OutputOffset struct {
 
 func (x *OutputOffset) Reset() {
 	*x = OutputOffset{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[21]
+	mi := &file_muster_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2954,7 +3028,7 @@ func (x *OutputOffset) String() string {
 func (*OutputOffset) ProtoMessage() {}
 
 func (x *OutputOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[21]
+	mi := &file_muster_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2967,7 +3041,7 @@ func (x *OutputOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputOffset.ProtoReflect.Descriptor instead.
 func (*OutputOffset) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OutputOffset) GetRank() uint32 {
@@ -3017,7 +3091,7 @@ type ReadOutputResponse struct {
 
 func (x *ReadOutputResponse) Reset() {
 	*x = ReadOutputResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[22]
+	mi := &file_muster_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3029,7 +3103,7 @@ func (x *ReadOutputResponse) String() string {
 func (*ReadOutputResponse) ProtoMessage() {}
 
 func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[22]
+	mi := &file_muster_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3042,7 +3116,7 @@ func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputResponse.ProtoReflect.Descriptor instead.
 func (*ReadOutputResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReadOutputResponse) GetRank() uint32 {
@@ -3122,7 +3196,7 @@ type WriteInputRequest struct {
 
 func (x *WriteInputRequest) Reset() {
 	*x = WriteInputRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[23]
+	mi := &file_muster_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3134,7 +3208,7 @@ func (x *WriteInputRequest) String() string {
 func (*WriteInputRequest) ProtoMessage() {}
 
 func (x *WriteInputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[23]
+	mi := &file_muster_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3147,7 +3221,7 @@ func (x *WriteInputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteInputRequest.ProtoReflect.Descriptor instead.
 func (*WriteInputRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WriteInputRequest) GetJobId() uint32 {
@@ -3203,7 +3277,7 @@ type WriteInputResponse struct {
 
 func (x *WriteInputResponse) Reset() {
 	*x = WriteInputResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[24]
+	mi := &file_muster_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3215,7 +3289,7 @@ func (x *WriteInputResponse) String() string {
 func (*WriteInputResponse) ProtoMessage() {}
 
 func (x *WriteInputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[24]
+	mi := &file_muster_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3228,7 +3302,7 @@ func (x *WriteInputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteInputResponse.ProtoReflect.Descriptor instead.
 func (*WriteInputResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WriteInputResponse) GetOffset() uint64 {
@@ -3247,7 +3321,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[25]
+	mi := &file_muster_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,7 +3333,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[25]
+	mi := &file_muster_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3272,7 +3346,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 // StatusResponse is what an agent knows of itself.
@@ -3296,7 +3370,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[26]
+	mi := &file_muster_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3308,7 +3382,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[26]
+	mi := &file_muster_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3321,7 +3395,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StatusResponse) GetNode() string {
@@ -3385,7 +3459,7 @@ type ResizeTerminalRequest struct {
 
 func (x *ResizeTerminalRequest) Reset() {
 	*x = ResizeTerminalRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[27]
+	mi := &file_muster_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3397,7 +3471,7 @@ func (x *ResizeTerminalRequest) String() string {
 func (*ResizeTerminalRequest) ProtoMessage() {}
 
 func (x *ResizeTerminalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[27]
+	mi := &file_muster_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3410,7 +3484,7 @@ func (x *ResizeTerminalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeTerminalRequest.ProtoReflect.Descriptor instead.
 func (*ResizeTerminalRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ResizeTerminalRequest) GetJobId() uint32 {
@@ -3457,7 +3531,7 @@ type ResizeTerminalResponse struct {
 
 func (x *ResizeTerminalResponse) Reset() {
 	*x = ResizeTerminalResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[28]
+	mi := &file_muster_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3469,7 +3543,7 @@ func (x *ResizeTerminalResponse) String() string {
 func (*ResizeTerminalResponse) ProtoMessage() {}
 
 func (x *ResizeTerminalResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[28]
+	mi := &file_muster_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3482,7 +3556,7 @@ func (x *ResizeTerminalResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResizeTerminalResponse.ProtoReflect.Descriptor instead.
 func (*ResizeTerminalResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 // PutFileRequest is a piece of a file that a user sends to the nodes of a job (sbcast). It is written as the job's user to a hidden name
@@ -3519,7 +3593,7 @@ type PutFileRequest struct {
 
 func (x *PutFileRequest) Reset() {
 	*x = PutFileRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[29]
+	mi := &file_muster_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3531,7 +3605,7 @@ func (x *PutFileRequest) String() string {
 func (*PutFileRequest) ProtoMessage() {}
 
 func (x *PutFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[29]
+	mi := &file_muster_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3544,7 +3618,7 @@ func (x *PutFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFileRequest.ProtoReflect.Descriptor instead.
 func (*PutFileRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PutFileRequest) GetJobId() uint32 {
@@ -3642,7 +3716,7 @@ type PutFileResponse struct {
 
 func (x *PutFileResponse) Reset() {
 	*x = PutFileResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[30]
+	mi := &file_muster_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3654,7 +3728,7 @@ func (x *PutFileResponse) String() string {
 func (*PutFileResponse) ProtoMessage() {}
 
 func (x *PutFileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[30]
+	mi := &file_muster_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3667,7 +3741,7 @@ func (x *PutFileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutFileResponse.ProtoReflect.Descriptor instead.
 func (*PutFileResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PutFileResponse) GetOffset() uint64 {
@@ -3690,7 +3764,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[31]
+	mi := &file_muster_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3702,7 +3776,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[31]
+	mi := &file_muster_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3715,7 +3789,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetUsageRequest) GetJobId() uint32 {
@@ -3765,7 +3839,7 @@ type TaskUsage struct {
 
 func (x *TaskUsage) Reset() {
 	*x = TaskUsage{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[32]
+	mi := &file_muster_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3777,7 +3851,7 @@ func (x *TaskUsage) String() string {
 func (*TaskUsage) ProtoMessage() {}
 
 func (x *TaskUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[32]
+	mi := &file_muster_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3790,7 +3864,7 @@ func (x *TaskUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskUsage.ProtoReflect.Descriptor instead.
 func (*TaskUsage) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TaskUsage) GetStepId() uint32 {
@@ -3890,7 +3964,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[33]
+	mi := &file_muster_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +3976,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[33]
+	mi := &file_muster_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +3989,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *GetUsageResponse) GetTasks() []*TaskUsage {
@@ -3941,7 +4015,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[34]
+	mi := &file_muster_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3953,7 +4027,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[34]
+	mi := &file_muster_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3966,7 +4040,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 // LeaseResponse says it.
@@ -3982,7 +4056,7 @@ type LeaseResponse struct {
 
 func (x *LeaseResponse) Reset() {
 	*x = LeaseResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[35]
+	mi := &file_muster_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3994,7 +4068,7 @@ func (x *LeaseResponse) String() string {
 func (*LeaseResponse) ProtoMessage() {}
 
 func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[35]
+	mi := &file_muster_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4007,7 +4081,7 @@ func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResponse.ProtoReflect.Descriptor instead.
 func (*LeaseResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LeaseResponse) GetLeftMs() uint64 {
@@ -4053,7 +4127,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[36]
+	mi := &file_muster_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4065,7 +4139,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[36]
+	mi := &file_muster_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4078,7 +4152,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HeartbeatRequest) GetJobId() uint32 {
@@ -4162,7 +4236,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[37]
+	mi := &file_muster_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4174,7 +4248,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[37]
+	mi := &file_muster_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4187,7 +4261,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *HeartbeatResponse) GetNotice() *v1.Notice {
@@ -4217,7 +4291,7 @@ type FanOutRequest struct {
 
 func (x *FanOutRequest) Reset() {
 	*x = FanOutRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	mi := &file_muster_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4229,7 +4303,7 @@ func (x *FanOutRequest) String() string {
 func (*FanOutRequest) ProtoMessage() {}
 
 func (x *FanOutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[38]
+	mi := &file_muster_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4242,7 +4316,7 @@ func (x *FanOutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FanOutRequest.ProtoReflect.Descriptor instead.
 func (*FanOutRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FanOutRequest) GetCall() isFanOutRequest_Call {
@@ -4315,7 +4389,7 @@ type FanOutTarget struct {
 
 func (x *FanOutTarget) Reset() {
 	*x = FanOutTarget{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[39]
+	mi := &file_muster_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4327,7 +4401,7 @@ func (x *FanOutTarget) String() string {
 func (*FanOutTarget) ProtoMessage() {}
 
 func (x *FanOutTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[39]
+	mi := &file_muster_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4340,7 +4414,7 @@ func (x *FanOutTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FanOutTarget.ProtoReflect.Descriptor instead.
 func (*FanOutTarget) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FanOutTarget) GetAddress() string {
@@ -4368,7 +4442,7 @@ type FanOutResponse struct {
 
 func (x *FanOutResponse) Reset() {
 	*x = FanOutResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[40]
+	mi := &file_muster_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4380,7 +4454,7 @@ func (x *FanOutResponse) String() string {
 func (*FanOutResponse) ProtoMessage() {}
 
 func (x *FanOutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[40]
+	mi := &file_muster_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4393,7 +4467,7 @@ func (x *FanOutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FanOutResponse.ProtoReflect.Descriptor instead.
 func (*FanOutResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FanOutResponse) GetEvents() []*FanOutEvent {
@@ -4418,7 +4492,7 @@ type FanOutEvent struct {
 
 func (x *FanOutEvent) Reset() {
 	*x = FanOutEvent{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[41]
+	mi := &file_muster_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4430,7 +4504,7 @@ func (x *FanOutEvent) String() string {
 func (*FanOutEvent) ProtoMessage() {}
 
 func (x *FanOutEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[41]
+	mi := &file_muster_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4443,7 +4517,7 @@ func (x *FanOutEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FanOutEvent.ProtoReflect.Descriptor instead.
 func (*FanOutEvent) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FanOutEvent) GetTarget() uint32 {
@@ -4476,7 +4550,7 @@ type VouchRequest struct {
 
 func (x *VouchRequest) Reset() {
 	*x = VouchRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[42]
+	mi := &file_muster_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4488,7 +4562,7 @@ func (x *VouchRequest) String() string {
 func (*VouchRequest) ProtoMessage() {}
 
 func (x *VouchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[42]
+	mi := &file_muster_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4501,7 +4575,7 @@ func (x *VouchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchRequest.ProtoReflect.Descriptor instead.
 func (*VouchRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 // VouchResponse is all a client needs to talk to the cluster.
@@ -4529,7 +4603,7 @@ type VouchResponse struct {
 
 func (x *VouchResponse) Reset() {
 	*x = VouchResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[43]
+	mi := &file_muster_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4541,7 +4615,7 @@ func (x *VouchResponse) String() string {
 func (*VouchResponse) ProtoMessage() {}
 
 func (x *VouchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[43]
+	mi := &file_muster_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4554,7 +4628,7 @@ func (x *VouchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VouchResponse.ProtoReflect.Descriptor instead.
 func (*VouchResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *VouchResponse) GetToken() string {
@@ -4638,7 +4712,7 @@ type UserToken struct {
 
 func (x *UserToken) Reset() {
 	*x = UserToken{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[44]
+	mi := &file_muster_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4650,7 +4724,7 @@ func (x *UserToken) String() string {
 func (*UserToken) ProtoMessage() {}
 
 func (x *UserToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[44]
+	mi := &file_muster_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4663,7 +4737,7 @@ func (x *UserToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserToken.ProtoReflect.Descriptor instead.
 func (*UserToken) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UserToken) GetUid() uint32 {
@@ -4737,7 +4811,7 @@ type SignedToken struct {
 
 func (x *SignedToken) Reset() {
 	*x = SignedToken{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[45]
+	mi := &file_muster_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4749,7 +4823,7 @@ func (x *SignedToken) String() string {
 func (*SignedToken) ProtoMessage() {}
 
 func (x *SignedToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[45]
+	mi := &file_muster_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4762,7 +4836,7 @@ func (x *SignedToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedToken.ProtoReflect.Descriptor instead.
 func (*SignedToken) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SignedToken) GetToken() []byte {
@@ -4797,7 +4871,7 @@ type SyncsRequest struct {
 
 func (x *SyncsRequest) Reset() {
 	*x = SyncsRequest{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[46]
+	mi := &file_muster_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4809,7 +4883,7 @@ func (x *SyncsRequest) String() string {
 func (*SyncsRequest) ProtoMessage() {}
 
 func (x *SyncsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[46]
+	mi := &file_muster_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4822,7 +4896,7 @@ func (x *SyncsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncsRequest.ProtoReflect.Descriptor instead.
 func (*SyncsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SyncsRequest) GetSync() *SyncRequest {
@@ -4845,7 +4919,7 @@ type SyncsResponse struct {
 
 func (x *SyncsResponse) Reset() {
 	*x = SyncsResponse{}
-	mi := &file_muster_node_v1_node_proto_msgTypes[47]
+	mi := &file_muster_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4857,7 +4931,7 @@ func (x *SyncsResponse) String() string {
 func (*SyncsResponse) ProtoMessage() {}
 
 func (x *SyncsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_node_v1_node_proto_msgTypes[47]
+	mi := &file_muster_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4870,7 +4944,7 @@ func (x *SyncsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncsResponse.ProtoReflect.Descriptor instead.
 func (*SyncsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_muster_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SyncsResponse) GetSync() *SyncResponse {
@@ -4915,7 +4989,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\bposition\x18\b \x01(\v2\x17.muster.log.v1.PositionR\bposition\x12#\n" +
 	"\rfeature_level\x18\t \x01(\rR\ffeatureLevel\x12\x16\n" +
 	"\x06reboot\x18\n" +
-	" \x01(\bR\x06reboot\"\xa0\x02\n" +
+	" \x01(\bR\x06reboot\"\xc4\x02\n" +
 	"\n" +
 	"ActualStep\x12\x17\n" +
 	"\astep_id\x18\x01 \x01(\rR\x06stepId\x12/\n" +
@@ -4926,7 +5000,8 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"alive_port\x18\x05 \x01(\rR\talivePort\x125\n" +
 	"\afailure\x18\x06 \x01(\v2\x1b.muster.node.v1.StepFailureR\afailure\x12&\n" +
-	"\x0eimage_progress\x18\xc0\x02 \x01(\tR\rimageProgress\"M\n" +
+	"\x0eimage_progress\x18\xc0\x02 \x01(\tR\rimageProgress\x12\"\n" +
+	"\fopened_files\x18\xc1\x02 \x01(\rR\vopenedFiles\"M\n" +
 	"\vStepFailure\x12\x1a\n" +
 	"\bsentence\x18\x01 \x01(\tR\bsentence\x12\"\n" +
 	"\rout_of_memory\x18\x02 \x01(\bR\voutOfMemory\"\xee\x03\n" +
@@ -4963,7 +5038,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x05peers\x18\x04 \x03(\v2\x14.muster.node.v1.PeerR\x05peers\"8\n" +
 	"\x04Peer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xd4\b\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"\x91\t\n" +
 	"\vSyncRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12\x14\n" +
@@ -4998,7 +5073,12 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"activities\x18\x14 \x03(\v2\x18.muster.node.v1.ActivityR\n" +
 	"activities\x123\n" +
 	"\x06repair\x18\x15 \x01(\v2\x1b.muster.api.v1.RepairResultR\x06repair\x12.\n" +
-	"\x13takes_folded_counts\x18\x16 \x01(\bR\x11takesFoldedCounts\"\x88\x01\n" +
+	"\x13takes_folded_counts\x18\x16 \x01(\bR\x11takesFoldedCounts\x12;\n" +
+	"\vknown_lists\x18\x17 \x01(\v2\x1a.muster.node.v1.KnownListsR\n" +
+	"knownLists\" \n" +
+	"\n" +
+	"KnownLists\x12\x12\n" +
+	"\x04keys\x18\x01 \x03(\tR\x04keys\"\x88\x01\n" +
 	"\bActivity\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -5119,7 +5199,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"mayBeSound\"y\n" +
 	"\x10DesiredRetention\x125\n" +
 	"\bprunable\x18\x01 \x03(\v2\x19.muster.api.v1.CheckpointR\bprunable\x12.\n" +
-	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xe7\b\n" +
+	"\x13report_weights_only\x18\x02 \x01(\bR\x11reportWeightsOnly\"\xe0\t\n" +
 	"\fSyncResponse\x123\n" +
 	"\brevision\x18\x01 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x1c\n" +
 	"\tunchanged\x18\x02 \x01(\bR\tunchanged\x128\n" +
@@ -5148,7 +5228,12 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"state_time\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\tstateTime\x12#\n" +
 	"\rreleased_jobs\x18\x14 \x03(\rR\freleasedJobs\x121\n" +
-	"\x06repair\x18\x15 \x01(\v2\x19.muster.api.v1.NodeRepairR\x06repair\"\xae\x02\n" +
+	"\x06repair\x18\x15 \x01(\v2\x19.muster.api.v1.NodeRepairR\x06repair\x12=\n" +
+	"\x05lists\x18\x16 \x03(\v2'.muster.node.v1.SyncResponse.ListsEntryR\x05lists\x1a8\n" +
+	"\n" +
+	"ListsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xae\x02\n" +
 	"\x11ReadOutputRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x17\n" +
@@ -5361,7 +5446,7 @@ func file_muster_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_muster_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_muster_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_muster_node_v1_node_proto_goTypes = []any{
 	(WorkState)(0),                 // 0: muster.node.v1.WorkState
 	(OutputStream)(0),              // 1: muster.node.v1.OutputStream
@@ -5378,214 +5463,218 @@ var file_muster_node_v1_node_proto_goTypes = []any{
 	(*PeerBook)(nil),               // 12: muster.node.v1.PeerBook
 	(*Peer)(nil),                   // 13: muster.node.v1.Peer
 	(*SyncRequest)(nil),            // 14: muster.node.v1.SyncRequest
-	(*Activity)(nil),               // 15: muster.node.v1.Activity
-	(*Grant)(nil),                  // 16: muster.node.v1.Grant
-	(*DesiredStep)(nil),            // 17: muster.node.v1.DesiredStep
-	(*DesiredComponent)(nil),       // 18: muster.node.v1.DesiredComponent
-	(*DesiredPairTest)(nil),        // 19: muster.node.v1.DesiredPairTest
-	(*DesiredAttempt)(nil),         // 20: muster.node.v1.DesiredAttempt
-	(*DesiredWatch)(nil),           // 21: muster.node.v1.DesiredWatch
-	(*DesiredRetention)(nil),       // 22: muster.node.v1.DesiredRetention
-	(*SyncResponse)(nil),           // 23: muster.node.v1.SyncResponse
-	(*ReadOutputRequest)(nil),      // 24: muster.node.v1.ReadOutputRequest
-	(*OutputOffset)(nil),           // 25: muster.node.v1.OutputOffset
-	(*ReadOutputResponse)(nil),     // 26: muster.node.v1.ReadOutputResponse
-	(*WriteInputRequest)(nil),      // 27: muster.node.v1.WriteInputRequest
-	(*WriteInputResponse)(nil),     // 28: muster.node.v1.WriteInputResponse
-	(*StatusRequest)(nil),          // 29: muster.node.v1.StatusRequest
-	(*StatusResponse)(nil),         // 30: muster.node.v1.StatusResponse
-	(*ResizeTerminalRequest)(nil),  // 31: muster.node.v1.ResizeTerminalRequest
-	(*ResizeTerminalResponse)(nil), // 32: muster.node.v1.ResizeTerminalResponse
-	(*PutFileRequest)(nil),         // 33: muster.node.v1.PutFileRequest
-	(*PutFileResponse)(nil),        // 34: muster.node.v1.PutFileResponse
-	(*GetUsageRequest)(nil),        // 35: muster.node.v1.GetUsageRequest
-	(*TaskUsage)(nil),              // 36: muster.node.v1.TaskUsage
-	(*GetUsageResponse)(nil),       // 37: muster.node.v1.GetUsageResponse
-	(*LeaseRequest)(nil),           // 38: muster.node.v1.LeaseRequest
-	(*LeaseResponse)(nil),          // 39: muster.node.v1.LeaseResponse
-	(*HeartbeatRequest)(nil),       // 40: muster.node.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),      // 41: muster.node.v1.HeartbeatResponse
-	(*FanOutRequest)(nil),          // 42: muster.node.v1.FanOutRequest
-	(*FanOutTarget)(nil),           // 43: muster.node.v1.FanOutTarget
-	(*FanOutResponse)(nil),         // 44: muster.node.v1.FanOutResponse
-	(*FanOutEvent)(nil),            // 45: muster.node.v1.FanOutEvent
-	(*VouchRequest)(nil),           // 46: muster.node.v1.VouchRequest
-	(*VouchResponse)(nil),          // 47: muster.node.v1.VouchResponse
-	(*UserToken)(nil),              // 48: muster.node.v1.UserToken
-	(*SignedToken)(nil),            // 49: muster.node.v1.SignedToken
-	(*SyncsRequest)(nil),           // 50: muster.node.v1.SyncsRequest
-	(*SyncsResponse)(nil),          // 51: muster.node.v1.SyncsResponse
-	(*v1.NodeSpec)(nil),            // 52: muster.api.v1.NodeSpec
-	(*v1.Instance)(nil),            // 53: muster.api.v1.Instance
-	(*v11.Position)(nil),           // 54: muster.log.v1.Position
-	(*v1.Settings)(nil),            // 55: muster.api.v1.Settings
-	(*v1.Revision)(nil),            // 56: muster.api.v1.Revision
-	(*v1.Member)(nil),              // 57: muster.api.v1.Member
-	(*v1.Fence)(nil),               // 58: muster.api.v1.Fence
-	(*v11.ResumeCheck)(nil),        // 59: muster.log.v1.ResumeCheck
-	(*v1.JobStorage)(nil),          // 60: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),         // 61: muster.api.v1.ResumePoint
-	(*v11.TaskReport)(nil),         // 62: muster.log.v1.TaskReport
-	(*v1.Condition)(nil),           // 63: muster.api.v1.Condition
-	(*v11.Inventory)(nil),          // 64: muster.log.v1.Inventory
-	(*v1.NodeLoad)(nil),            // 65: muster.api.v1.NodeLoad
-	(*WitnessReport)(nil),          // 66: muster.node.v1.WitnessReport
-	(*v1.RepairResult)(nil),        // 67: muster.api.v1.RepairResult
-	(*v1.Step)(nil),                // 68: muster.api.v1.Step
-	(*v1.Job)(nil),                 // 69: muster.api.v1.Job
-	(*v1.SignalOrder)(nil),         // 70: muster.api.v1.SignalOrder
-	(*v1.GresShare)(nil),           // 71: muster.api.v1.GresShare
-	(*v1.Checkpoint)(nil),          // 72: muster.api.v1.Checkpoint
-	(*v1.Notice)(nil),              // 73: muster.api.v1.Notice
-	(v1.FailureClass)(0),           // 74: muster.api.v1.FailureClass
-	(*v1.Progress)(nil),            // 75: muster.api.v1.Progress
-	(*v1.Suspension)(nil),          // 76: muster.api.v1.Suspension
-	(*v1.NodeChange)(nil),          // 77: muster.api.v1.NodeChange
-	(*v11.Ledger)(nil),             // 78: muster.log.v1.Ledger
-	(*timestamppb.Timestamp)(nil),  // 79: google.protobuf.Timestamp
-	(*v1.HostAccess)(nil),          // 80: muster.api.v1.HostAccess
-	(*v11.Restore)(nil),            // 81: muster.log.v1.Restore
-	(*WitnessList)(nil),            // 82: muster.node.v1.WitnessList
-	(*v1.NodeRepair)(nil),          // 83: muster.api.v1.NodeRepair
-	(*v1.TaskExit)(nil),            // 84: muster.api.v1.TaskExit
-	(v1.CredentialOrigin)(0),       // 85: muster.api.v1.CredentialOrigin
+	(*KnownLists)(nil),             // 15: muster.node.v1.KnownLists
+	(*Activity)(nil),               // 16: muster.node.v1.Activity
+	(*Grant)(nil),                  // 17: muster.node.v1.Grant
+	(*DesiredStep)(nil),            // 18: muster.node.v1.DesiredStep
+	(*DesiredComponent)(nil),       // 19: muster.node.v1.DesiredComponent
+	(*DesiredPairTest)(nil),        // 20: muster.node.v1.DesiredPairTest
+	(*DesiredAttempt)(nil),         // 21: muster.node.v1.DesiredAttempt
+	(*DesiredWatch)(nil),           // 22: muster.node.v1.DesiredWatch
+	(*DesiredRetention)(nil),       // 23: muster.node.v1.DesiredRetention
+	(*SyncResponse)(nil),           // 24: muster.node.v1.SyncResponse
+	(*ReadOutputRequest)(nil),      // 25: muster.node.v1.ReadOutputRequest
+	(*OutputOffset)(nil),           // 26: muster.node.v1.OutputOffset
+	(*ReadOutputResponse)(nil),     // 27: muster.node.v1.ReadOutputResponse
+	(*WriteInputRequest)(nil),      // 28: muster.node.v1.WriteInputRequest
+	(*WriteInputResponse)(nil),     // 29: muster.node.v1.WriteInputResponse
+	(*StatusRequest)(nil),          // 30: muster.node.v1.StatusRequest
+	(*StatusResponse)(nil),         // 31: muster.node.v1.StatusResponse
+	(*ResizeTerminalRequest)(nil),  // 32: muster.node.v1.ResizeTerminalRequest
+	(*ResizeTerminalResponse)(nil), // 33: muster.node.v1.ResizeTerminalResponse
+	(*PutFileRequest)(nil),         // 34: muster.node.v1.PutFileRequest
+	(*PutFileResponse)(nil),        // 35: muster.node.v1.PutFileResponse
+	(*GetUsageRequest)(nil),        // 36: muster.node.v1.GetUsageRequest
+	(*TaskUsage)(nil),              // 37: muster.node.v1.TaskUsage
+	(*GetUsageResponse)(nil),       // 38: muster.node.v1.GetUsageResponse
+	(*LeaseRequest)(nil),           // 39: muster.node.v1.LeaseRequest
+	(*LeaseResponse)(nil),          // 40: muster.node.v1.LeaseResponse
+	(*HeartbeatRequest)(nil),       // 41: muster.node.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),      // 42: muster.node.v1.HeartbeatResponse
+	(*FanOutRequest)(nil),          // 43: muster.node.v1.FanOutRequest
+	(*FanOutTarget)(nil),           // 44: muster.node.v1.FanOutTarget
+	(*FanOutResponse)(nil),         // 45: muster.node.v1.FanOutResponse
+	(*FanOutEvent)(nil),            // 46: muster.node.v1.FanOutEvent
+	(*VouchRequest)(nil),           // 47: muster.node.v1.VouchRequest
+	(*VouchResponse)(nil),          // 48: muster.node.v1.VouchResponse
+	(*UserToken)(nil),              // 49: muster.node.v1.UserToken
+	(*SignedToken)(nil),            // 50: muster.node.v1.SignedToken
+	(*SyncsRequest)(nil),           // 51: muster.node.v1.SyncsRequest
+	(*SyncsResponse)(nil),          // 52: muster.node.v1.SyncsResponse
+	nil,                            // 53: muster.node.v1.SyncResponse.ListsEntry
+	(*v1.NodeSpec)(nil),            // 54: muster.api.v1.NodeSpec
+	(*v1.Instance)(nil),            // 55: muster.api.v1.Instance
+	(*v11.Position)(nil),           // 56: muster.log.v1.Position
+	(*v1.Settings)(nil),            // 57: muster.api.v1.Settings
+	(*v1.Revision)(nil),            // 58: muster.api.v1.Revision
+	(*v1.Member)(nil),              // 59: muster.api.v1.Member
+	(*v1.Fence)(nil),               // 60: muster.api.v1.Fence
+	(*v11.ResumeCheck)(nil),        // 61: muster.log.v1.ResumeCheck
+	(*v1.JobStorage)(nil),          // 62: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),         // 63: muster.api.v1.ResumePoint
+	(*v11.TaskReport)(nil),         // 64: muster.log.v1.TaskReport
+	(*v1.Condition)(nil),           // 65: muster.api.v1.Condition
+	(*v11.Inventory)(nil),          // 66: muster.log.v1.Inventory
+	(*v1.NodeLoad)(nil),            // 67: muster.api.v1.NodeLoad
+	(*WitnessReport)(nil),          // 68: muster.node.v1.WitnessReport
+	(*v1.RepairResult)(nil),        // 69: muster.api.v1.RepairResult
+	(*v1.Step)(nil),                // 70: muster.api.v1.Step
+	(*v1.Job)(nil),                 // 71: muster.api.v1.Job
+	(*v1.SignalOrder)(nil),         // 72: muster.api.v1.SignalOrder
+	(*v1.GresShare)(nil),           // 73: muster.api.v1.GresShare
+	(*v1.Checkpoint)(nil),          // 74: muster.api.v1.Checkpoint
+	(*v1.Notice)(nil),              // 75: muster.api.v1.Notice
+	(v1.FailureClass)(0),           // 76: muster.api.v1.FailureClass
+	(*v1.Progress)(nil),            // 77: muster.api.v1.Progress
+	(*v1.Suspension)(nil),          // 78: muster.api.v1.Suspension
+	(*v1.NodeChange)(nil),          // 79: muster.api.v1.NodeChange
+	(*v11.Ledger)(nil),             // 80: muster.log.v1.Ledger
+	(*timestamppb.Timestamp)(nil),  // 81: google.protobuf.Timestamp
+	(*v1.HostAccess)(nil),          // 82: muster.api.v1.HostAccess
+	(*v11.Restore)(nil),            // 83: muster.log.v1.Restore
+	(*WitnessList)(nil),            // 84: muster.node.v1.WitnessList
+	(*v1.NodeRepair)(nil),          // 85: muster.api.v1.NodeRepair
+	(*v1.TaskExit)(nil),            // 86: muster.api.v1.TaskExit
+	(v1.CredentialOrigin)(0),       // 87: muster.api.v1.CredentialOrigin
 }
 var file_muster_node_v1_node_proto_depIdxs = []int32{
-	52,  // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
-	53,  // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
-	54,  // 2: muster.node.v1.JoinRequest.position:type_name -> muster.log.v1.Position
+	54,  // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
+	55,  // 1: muster.node.v1.JoinRequest.instance:type_name -> muster.api.v1.Instance
+	56,  // 2: muster.node.v1.JoinRequest.position:type_name -> muster.log.v1.Position
 	5,   // 3: muster.node.v1.JoinRequest.reboot_failure:type_name -> muster.node.v1.RebootFailure
-	55,  // 4: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
-	56,  // 5: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
-	57,  // 6: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
-	54,  // 7: muster.node.v1.JoinResponse.position:type_name -> muster.log.v1.Position
+	57,  // 4: muster.node.v1.JoinResponse.settings:type_name -> muster.api.v1.Settings
+	58,  // 5: muster.node.v1.JoinResponse.revision:type_name -> muster.api.v1.Revision
+	59,  // 6: muster.node.v1.JoinResponse.members:type_name -> muster.api.v1.Member
+	56,  // 7: muster.node.v1.JoinResponse.position:type_name -> muster.log.v1.Position
 	0,   // 8: muster.node.v1.ActualStep.state:type_name -> muster.node.v1.WorkState
 	8,   // 9: muster.node.v1.ActualStep.failure:type_name -> muster.node.v1.StepFailure
-	58,  // 10: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
+	60,  // 10: muster.node.v1.ActualAttempt.fence:type_name -> muster.api.v1.Fence
 	0,   // 11: muster.node.v1.ActualAttempt.state:type_name -> muster.node.v1.WorkState
 	7,   // 12: muster.node.v1.ActualAttempt.steps:type_name -> muster.node.v1.ActualStep
-	59,  // 13: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	60,  // 14: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
-	61,  // 15: muster.node.v1.ActualAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	58,  // 16: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
-	58,  // 17: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
+	61,  // 13: muster.node.v1.ActualAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	62,  // 14: muster.node.v1.ActualAttempt.storage:type_name -> muster.api.v1.JobStorage
+	63,  // 15: muster.node.v1.ActualAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	60,  // 16: muster.node.v1.PeerQuestion.fence:type_name -> muster.api.v1.Fence
+	60,  // 17: muster.node.v1.PeerFinding.fence:type_name -> muster.api.v1.Fence
 	13,  // 18: muster.node.v1.PeerBook.peers:type_name -> muster.node.v1.Peer
-	53,  // 19: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
-	56,  // 20: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
-	56,  // 21: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
+	55,  // 19: muster.node.v1.SyncRequest.instance:type_name -> muster.api.v1.Instance
+	58,  // 20: muster.node.v1.SyncRequest.seen:type_name -> muster.api.v1.Revision
+	58,  // 21: muster.node.v1.SyncRequest.holds:type_name -> muster.api.v1.Revision
 	9,   // 22: muster.node.v1.SyncRequest.actual:type_name -> muster.node.v1.ActualAttempt
-	62,  // 23: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
-	63,  // 24: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
+	64,  // 23: muster.node.v1.SyncRequest.reports:type_name -> muster.log.v1.TaskReport
+	65,  // 24: muster.node.v1.SyncRequest.conditions:type_name -> muster.api.v1.Condition
 	11,  // 25: muster.node.v1.SyncRequest.findings:type_name -> muster.node.v1.PeerFinding
-	54,  // 26: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
-	64,  // 27: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
-	65,  // 28: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
-	66,  // 29: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
-	15,  // 30: muster.node.v1.SyncRequest.activities:type_name -> muster.node.v1.Activity
-	67,  // 31: muster.node.v1.SyncRequest.repair:type_name -> muster.api.v1.RepairResult
-	68,  // 32: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
-	0,   // 33: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
-	69,  // 34: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
-	58,  // 35: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
-	0,   // 36: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
-	17,  // 37: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
-	70,  // 38: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
-	71,  // 39: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
-	72,  // 40: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
-	61,  // 41: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
-	73,  // 42: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
-	74,  // 43: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
-	72,  // 44: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
-	75,  // 45: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
-	18,  // 46: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
-	76,  // 47: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
-	74,  // 48: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
-	22,  // 49: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
-	56,  // 50: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
-	72,  // 51: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
-	13,  // 52: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
-	61,  // 53: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	77,  // 54: muster.node.v1.DesiredAttempt.last_change:type_name -> muster.api.v1.NodeChange
-	73,  // 55: muster.node.v1.DesiredAttempt.limit_notice:type_name -> muster.api.v1.Notice
-	78,  // 56: muster.node.v1.DesiredAttempt.ledger:type_name -> muster.log.v1.Ledger
-	72,  // 57: muster.node.v1.DesiredAttempt.last_save:type_name -> muster.api.v1.Checkpoint
-	19,  // 58: muster.node.v1.DesiredAttempt.pair_test:type_name -> muster.node.v1.DesiredPairTest
-	21,  // 59: muster.node.v1.DesiredAttempt.watch:type_name -> muster.node.v1.DesiredWatch
-	72,  // 60: muster.node.v1.DesiredAttempt.evaluated:type_name -> muster.api.v1.Checkpoint
-	72,  // 61: muster.node.v1.DesiredAttempt.endangered:type_name -> muster.api.v1.Checkpoint
-	72,  // 62: muster.node.v1.DesiredAttempt.copied:type_name -> muster.api.v1.Checkpoint
-	79,  // 63: muster.node.v1.DesiredWatch.last_sign_time:type_name -> google.protobuf.Timestamp
-	72,  // 64: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	56,  // 65: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	20,  // 66: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	16,  // 67: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	57,  // 68: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	55,  // 69: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	79,  // 70: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	10,  // 71: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	12,  // 72: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	54,  // 73: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	80,  // 74: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	81,  // 75: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	82,  // 76: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
-	79,  // 77: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
-	83,  // 78: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
-	1,   // 79: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	25,  // 80: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,   // 81: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,   // 82: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	84,  // 83: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	84,  // 84: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	9,   // 85: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	53,  // 86: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	79,  // 87: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	36,  // 88: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	73,  // 89: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	24,  // 90: muster.node.v1.FanOutRequest.read:type_name -> muster.node.v1.ReadOutputRequest
-	27,  // 91: muster.node.v1.FanOutRequest.write:type_name -> muster.node.v1.WriteInputRequest
-	43,  // 92: muster.node.v1.FanOutRequest.targets:type_name -> muster.node.v1.FanOutTarget
-	25,  // 93: muster.node.v1.FanOutTarget.offsets:type_name -> muster.node.v1.OutputOffset
-	45,  // 94: muster.node.v1.FanOutResponse.events:type_name -> muster.node.v1.FanOutEvent
-	26,  // 95: muster.node.v1.FanOutEvent.output:type_name -> muster.node.v1.ReadOutputResponse
-	3,   // 96: muster.node.v1.FanOutEvent.result:type_name -> muster.node.v1.FanOutEvent.Result
-	79,  // 97: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	79,  // 98: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	79,  // 99: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,   // 100: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	85,  // 101: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	14,  // 102: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	23,  // 103: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	4,   // 104: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	14,  // 105: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	50,  // 106: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	38,  // 107: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	40,  // 108: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	24,  // 109: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	27,  // 110: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	29,  // 111: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	31,  // 112: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	33,  // 113: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	35,  // 114: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	42,  // 115: muster.node.v1.NodeService.FanOut:input_type -> muster.node.v1.FanOutRequest
-	46,  // 116: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	6,   // 117: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	23,  // 118: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	51,  // 119: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	39,  // 120: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	41,  // 121: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	26,  // 122: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	28,  // 123: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	30,  // 124: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	32,  // 125: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	34,  // 126: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	37,  // 127: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	44,  // 128: muster.node.v1.NodeService.FanOut:output_type -> muster.node.v1.FanOutResponse
-	47,  // 129: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	117, // [117:130] is the sub-list for method output_type
-	104, // [104:117] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	56,  // 26: muster.node.v1.SyncRequest.position:type_name -> muster.log.v1.Position
+	66,  // 27: muster.node.v1.SyncRequest.inventory:type_name -> muster.log.v1.Inventory
+	67,  // 28: muster.node.v1.SyncRequest.load:type_name -> muster.api.v1.NodeLoad
+	68,  // 29: muster.node.v1.SyncRequest.witnesses:type_name -> muster.node.v1.WitnessReport
+	16,  // 30: muster.node.v1.SyncRequest.activities:type_name -> muster.node.v1.Activity
+	69,  // 31: muster.node.v1.SyncRequest.repair:type_name -> muster.api.v1.RepairResult
+	15,  // 32: muster.node.v1.SyncRequest.known_lists:type_name -> muster.node.v1.KnownLists
+	70,  // 33: muster.node.v1.DesiredStep.step:type_name -> muster.api.v1.Step
+	0,   // 34: muster.node.v1.DesiredStep.want:type_name -> muster.node.v1.WorkState
+	71,  // 35: muster.node.v1.DesiredAttempt.job:type_name -> muster.api.v1.Job
+	60,  // 36: muster.node.v1.DesiredAttempt.fence:type_name -> muster.api.v1.Fence
+	0,   // 37: muster.node.v1.DesiredAttempt.want:type_name -> muster.node.v1.WorkState
+	18,  // 38: muster.node.v1.DesiredAttempt.steps:type_name -> muster.node.v1.DesiredStep
+	72,  // 39: muster.node.v1.DesiredAttempt.signals:type_name -> muster.api.v1.SignalOrder
+	73,  // 40: muster.node.v1.DesiredAttempt.gres:type_name -> muster.api.v1.GresShare
+	74,  // 41: muster.node.v1.DesiredAttempt.resume_candidates:type_name -> muster.api.v1.Checkpoint
+	63,  // 42: muster.node.v1.DesiredAttempt.resume:type_name -> muster.api.v1.ResumePoint
+	75,  // 43: muster.node.v1.DesiredAttempt.notice:type_name -> muster.api.v1.Notice
+	76,  // 44: muster.node.v1.DesiredAttempt.restart_class:type_name -> muster.api.v1.FailureClass
+	74,  // 45: muster.node.v1.DesiredAttempt.prunable:type_name -> muster.api.v1.Checkpoint
+	77,  // 46: muster.node.v1.DesiredAttempt.progress:type_name -> muster.api.v1.Progress
+	19,  // 47: muster.node.v1.DesiredAttempt.components:type_name -> muster.node.v1.DesiredComponent
+	78,  // 48: muster.node.v1.DesiredAttempt.suspension:type_name -> muster.api.v1.Suspension
+	76,  // 49: muster.node.v1.DesiredAttempt.end_class:type_name -> muster.api.v1.FailureClass
+	23,  // 50: muster.node.v1.DesiredAttempt.retention:type_name -> muster.node.v1.DesiredRetention
+	58,  // 51: muster.node.v1.DesiredAttempt.publications:type_name -> muster.api.v1.Revision
+	74,  // 52: muster.node.v1.DesiredAttempt.committed:type_name -> muster.api.v1.Checkpoint
+	13,  // 53: muster.node.v1.DesiredAttempt.watched_peers:type_name -> muster.node.v1.Peer
+	63,  // 54: muster.node.v1.DesiredAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	79,  // 55: muster.node.v1.DesiredAttempt.last_change:type_name -> muster.api.v1.NodeChange
+	75,  // 56: muster.node.v1.DesiredAttempt.limit_notice:type_name -> muster.api.v1.Notice
+	80,  // 57: muster.node.v1.DesiredAttempt.ledger:type_name -> muster.log.v1.Ledger
+	74,  // 58: muster.node.v1.DesiredAttempt.last_save:type_name -> muster.api.v1.Checkpoint
+	20,  // 59: muster.node.v1.DesiredAttempt.pair_test:type_name -> muster.node.v1.DesiredPairTest
+	22,  // 60: muster.node.v1.DesiredAttempt.watch:type_name -> muster.node.v1.DesiredWatch
+	74,  // 61: muster.node.v1.DesiredAttempt.evaluated:type_name -> muster.api.v1.Checkpoint
+	74,  // 62: muster.node.v1.DesiredAttempt.endangered:type_name -> muster.api.v1.Checkpoint
+	74,  // 63: muster.node.v1.DesiredAttempt.copied:type_name -> muster.api.v1.Checkpoint
+	81,  // 64: muster.node.v1.DesiredWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	74,  // 65: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	58,  // 66: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	21,  // 67: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	17,  // 68: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	59,  // 69: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	57,  // 70: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	81,  // 71: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	10,  // 72: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	12,  // 73: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	56,  // 74: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	82,  // 75: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	83,  // 76: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	84,  // 77: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
+	81,  // 78: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
+	85,  // 79: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
+	53,  // 80: muster.node.v1.SyncResponse.lists:type_name -> muster.node.v1.SyncResponse.ListsEntry
+	1,   // 81: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	26,  // 82: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,   // 83: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,   // 84: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	86,  // 85: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	86,  // 86: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	9,   // 87: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	55,  // 88: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	81,  // 89: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	37,  // 90: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	75,  // 91: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	25,  // 92: muster.node.v1.FanOutRequest.read:type_name -> muster.node.v1.ReadOutputRequest
+	28,  // 93: muster.node.v1.FanOutRequest.write:type_name -> muster.node.v1.WriteInputRequest
+	44,  // 94: muster.node.v1.FanOutRequest.targets:type_name -> muster.node.v1.FanOutTarget
+	26,  // 95: muster.node.v1.FanOutTarget.offsets:type_name -> muster.node.v1.OutputOffset
+	46,  // 96: muster.node.v1.FanOutResponse.events:type_name -> muster.node.v1.FanOutEvent
+	27,  // 97: muster.node.v1.FanOutEvent.output:type_name -> muster.node.v1.ReadOutputResponse
+	3,   // 98: muster.node.v1.FanOutEvent.result:type_name -> muster.node.v1.FanOutEvent.Result
+	81,  // 99: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	81,  // 100: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	81,  // 101: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,   // 102: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	87,  // 103: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	14,  // 104: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	24,  // 105: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	4,   // 106: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	14,  // 107: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	51,  // 108: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	39,  // 109: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	41,  // 110: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	25,  // 111: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	28,  // 112: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	30,  // 113: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	32,  // 114: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	34,  // 115: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	36,  // 116: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	43,  // 117: muster.node.v1.NodeService.FanOut:input_type -> muster.node.v1.FanOutRequest
+	47,  // 118: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	6,   // 119: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	24,  // 120: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	52,  // 121: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	40,  // 122: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	42,  // 123: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	27,  // 124: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	29,  // 125: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	31,  // 126: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	33,  // 127: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	35,  // 128: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	38,  // 129: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	45,  // 130: muster.node.v1.NodeService.FanOut:output_type -> muster.node.v1.FanOutResponse
+	48,  // 131: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	119, // [119:132] is the sub-list for method output_type
+	106, // [106:119] is the sub-list for method input_type
+	106, // [106:106] is the sub-list for extension type_name
+	106, // [106:106] is the sub-list for extension extendee
+	0,   // [0:106] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }
@@ -5595,9 +5684,9 @@ func file_muster_node_v1_node_proto_init() {
 	}
 	file_muster_node_v1_witness_proto_init()
 	file_muster_node_v1_node_proto_msgTypes[0].OneofWrappers = []any{}
-	file_muster_node_v1_node_proto_msgTypes[31].OneofWrappers = []any{}
-	file_muster_node_v1_node_proto_msgTypes[36].OneofWrappers = []any{}
-	file_muster_node_v1_node_proto_msgTypes[38].OneofWrappers = []any{
+	file_muster_node_v1_node_proto_msgTypes[32].OneofWrappers = []any{}
+	file_muster_node_v1_node_proto_msgTypes[37].OneofWrappers = []any{}
+	file_muster_node_v1_node_proto_msgTypes[39].OneofWrappers = []any{
 		(*FanOutRequest_Read)(nil),
 		(*FanOutRequest_Write)(nil),
 	}
@@ -5607,7 +5696,7 @@ func file_muster_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_node_v1_node_proto_rawDesc), len(file_muster_node_v1_node_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   48,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   5,
 		},

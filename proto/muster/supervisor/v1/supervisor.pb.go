@@ -1737,8 +1737,11 @@ type StepState struct {
 	SuspendedNs int64 `protobuf:"varint,23,opt,name=suspended_ns,json=suspendedNs,proto3" json:"suspended_ns,omitempty"`
 	// The tasks got SIGTERM because a grace period began.
 	GraceSignalled bool `protobuf:"varint,24,opt,name=grace_signalled,json=graceSignalled,proto3" json:"grace_signalled,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// How many tasks' files it has opened; set only once opening them has taken a second. Until it is prepared, it then sends a state
+	// without a phase at each change.
+	OpenedFiles   *uint32 `protobuf:"varint,40,opt,name=opened_files,json=openedFiles,proto3,oneof" json:"opened_files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StepState) Reset() {
@@ -1944,6 +1947,13 @@ func (x *StepState) GetGraceSignalled() bool {
 		return x.GraceSignalled
 	}
 	return false
+}
+
+func (x *StepState) GetOpenedFiles() uint32 {
+	if x != nil && x.OpenedFiles != nil {
+		return *x.OpenedFiles
+	}
+	return 0
 }
 
 // FirstFailure is the first task of this node that ended with an error, and not because it was ended.
@@ -3627,7 +3637,7 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\x05state\x18\x03 \x01(\tR\x05state\x12\x19\n" +
 	"\bwaits_in\x18\x04 \x01(\tR\awaitsIn\x12\x1f\n" +
 	"\vstart_ticks\x18\x05 \x01(\x04R\n" +
-	"startTicks\"\x95\a\n" +
+	"startTicks\"\xce\a\n" +
 	"\tStepState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x121\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x1b.muster.supervisor.v1.PhaseR\x05phase\x125\n" +
@@ -3657,7 +3667,9 @@ const file_muster_supervisor_v1_supervisor_proto_rawDesc = "" +
 	"\afailure\x18\x15 \x01(\tR\afailure\x12\x1c\n" +
 	"\tsuspended\x18\x16 \x01(\bR\tsuspended\x12!\n" +
 	"\fsuspended_ns\x18\x17 \x01(\x03R\vsuspendedNs\x12'\n" +
-	"\x0fgrace_signalled\x18\x18 \x01(\bR\x0egraceSignalled\"`\n" +
+	"\x0fgrace_signalled\x18\x18 \x01(\bR\x0egraceSignalled\x12&\n" +
+	"\fopened_files\x18( \x01(\rH\x00R\vopenedFiles\x88\x01\x01B\x0f\n" +
+	"\r_opened_files\"`\n" +
 	"\fFirstFailure\x12\x12\n" +
 	"\x04rank\x18\x01 \x01(\rR\x04rank\x12\x17\n" +
 	"\aunix_ns\x18\x02 \x01(\x03R\x06unixNs\x12#\n" +
@@ -3903,6 +3915,7 @@ func file_muster_supervisor_v1_supervisor_proto_init() {
 	file_muster_supervisor_v1_pmix_proto_init()
 	file_muster_supervisor_v1_supervisor_proto_msgTypes[0].OneofWrappers = []any{}
 	file_muster_supervisor_v1_supervisor_proto_msgTypes[11].OneofWrappers = []any{}
+	file_muster_supervisor_v1_supervisor_proto_msgTypes[14].OneofWrappers = []any{}
 	file_muster_supervisor_v1_supervisor_proto_msgTypes[16].OneofWrappers = []any{
 		(*Request_Watch)(nil),
 		(*Request_Start)(nil),
