@@ -391,6 +391,7 @@ func TestMistakesInTheCommandLineAreSaid(t *testing.T) {
 		{[]string{"--nodes", file + ".no"}, 2, "nodes.json.no"},
 		{args(other), 1, `certificate in ` + d.Dir},
 		{append(args(wild), "--advertise", wild.Advertise), 1, "--advertise"},
+		{append(args(d), "--task-address", strings.Repeat("a", 254)), 1, "at most 253"},
 	} {
 		var stderr strings.Builder
 		code := runAgents(t.Context(), append([]string{"--supervisor", supervisor, "--log-level", "error"}, c.args...), io.Discard, &stderr)

@@ -22,6 +22,9 @@ import (
 	"github.com/muster-hpc/muster/proto/outage"
 )
 
+// maxHostBytes is the limit of DNS. The start of a job carries the addresses of up to 512 nodes.
+const maxHostBytes = 253
+
 // declared is a node as flags or an entry of the --nodes file describe it.
 type declared struct {
 	Dir         string   `json:"dir"`
@@ -190,6 +193,10 @@ func (d *declared) spec(bound string) (spec *apiv1.NodeSpec, bind bool, err erro
 	}
 	if ip := net.ParseIP(spec.TaskAddress); spec.TaskAddress == "" || ip != nil && ip.IsUnspecified() {
 		return nil, false, fmt.Errorf("%q is not reachable from other hosts: set --advertise and --task-address", spec.AgentAddress)
+	}
+	if len(spec.TaskAddress) > maxHostBytes {
+		return nil, false, fmt.Errorf("the task address has %d characters, and a host name at most %d: set --task-address to a host name or an IP address",
+			len(spec.TaskAddress), maxHostBytes)
 	}
 	if d.CoresAsCPUs {
 		if err := hardware.OfferCores(spec); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/parts/attempts"
+	"github.com/muster-hpc/muster/fsm/parts/launch"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -49,7 +50,8 @@ type waiting struct {
 	attempt *apiv1.Attempt
 	since   time.Time
 	// nodes are the node numbers in rank order, which the fence fixes; nil before the first look.
-	nodes []uint32
+	nodes    []uint32
+	isPlaced map[uint32]bool
 	// first is the index of the first node that was not prepared at the last look; those before it stay prepared, mostly.
 	first int
 	// steps are those that each node must have prepared, besides knowing the attempt; nil before the first look, and for a step.
@@ -72,6 +74,7 @@ type waiting struct {
 	agentWasAway bool
 	fetch        imageFetch
 	prolog       prologWait
+	files        fileOpening
 	// isTooLarge is set if its start does not fit into a log entry.
 	isTooLarge bool
 	// panics counts the looks at it that have panicked.
@@ -186,6 +189,7 @@ func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at tim
 	timeout := time.Duration(v.Settings().GetPrepareTimeoutMs()) * time.Millisecond
 	if w.nodes == nil {
 		w.nodes = g.nodesOf(v, key)
+		w.isPlaced = records.SetOf(w.nodes)
 	}
 	nodes := w.nodes
 	w.attempt = v.Attempt(key.job, key.attempt)
@@ -197,9 +201,7 @@ func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at tim
 	if !key.isStep && awaitsEarlierCleanup(v, key) {
 		w.newest, w.scans, w.awaitedCleanupAt = "", false, at // The first node looks when nobody can write any more.
 	}
-	if !key.isStep && slices.ContainsFunc(v.Attempt(key.job, key.attempt).GetUnprepared(), func(u *apiv1.UnpreparedNode) bool {
-		return slices.Contains(nodes, u.Node)
-	}) {
+	if !key.isStep && slices.ContainsFunc(w.attempt.GetUnprepared(), func(u *apiv1.UnpreparedNode) bool { return w.isPlaced[u.Node] }) {
 		return g.replaceFailedNodes(v, key, w, nodes, at, timeout)
 	}
 	missing := g.countUnprepared(key, w, nodes)
@@ -208,6 +210,7 @@ func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at tim
 	}
 	if missing > 0 {
 		g.followProlog(v, key, w, at, timeout)
+		g.followFileOpening(key, w, at, timeout)
 		if !key.isStep && g.reported(nodes[0], w.attempt).GetFetchesLocalCheckpoint() { // The first node bounds that wait.
 			w.since = at
 		}
@@ -229,7 +232,7 @@ func (g *launchBarrier) nextCommand(v *fsm.View, key workKey, w *waiting, at tim
 			"use fewer nodes, or give the nodes shorter task addresses"
 		return giveUpCommand(key, w, fmt.Sprintf(message, len(nodes))), 0
 	case missing == 0:
-		return g.startCommand(key, w, nodes), 0
+		return g.startCommand(v, key, w, nodes), 0
 	case at.Sub(w.timeoutStart()) >= timeout:
 		return g.timeoutCommand(v, key, w, nodes, timeout), 0
 	default:
@@ -439,7 +442,7 @@ func (g *launchBarrier) readinessOf(key workKey, w *waiting, node uint32) *apiv1
 }
 
 // startCommand is the command that starts something on all its nodes.
-func (g *launchBarrier) startCommand(key workKey, w *waiting, nodes []uint32) *logv1.Command {
+func (g *launchBarrier) startCommand(v *fsm.View, key workKey, w *waiting, nodes []uint32) *logv1.Command {
 	var prepared []*apiv1.PreparedNode
 	for _, n := range nodes {
 		p := g.readinessOf(key, w, n)
@@ -449,11 +452,12 @@ func (g *launchBarrier) startCommand(key workKey, w *waiting, nodes []uint32) *l
 		prepared = append(prepared, p)
 	}
 	w.agreeOnPMIWidth(key, prepared)
+	prepared, packed := launch.PackPrepared(v, prepared)
 	if key.isStep {
 		return &logv1.Command{Op: &logv1.Command_StartStep{StartStep: &logv1.StartStep{
-			JobId: key.job, StepId: key.step, Fence: w.fence, Prepared: prepared}}}
+			JobId: key.job, StepId: key.step, Fence: w.fence, Prepared: prepared, Packed: packed}}}
 	}
-	start := &logv1.StartAttempt{JobId: key.job, Fence: w.fence, Prepared: prepared}
+	start := &logv1.StartAttempt{JobId: key.job, Fence: w.fence, Prepared: prepared, Packed: packed}
 	first := g.reported(nodes[0], w.attempt)
 	start.Storage, start.LocalResume = first.GetStorage(), first.GetLocalResume()
 	if w.newest != "" {

@@ -21,6 +21,7 @@ const (
 type imageFetch struct {
 	// wasActive is set if a node was fetching at the last look.
 	wasActive bool
+	lookedAt  time.Time
 	// shown is the last progress message that was proposed, at shownAt.
 	shown   string
 	shownAt time.Time
@@ -34,9 +35,10 @@ func (g *launchBarrier) followImageFetch(ctx context.Context, v *fsm.View, key w
 		return
 	}
 	fetch := &w.fetch
-	if fetch.wasActive && at.Sub(w.since) < minFetchLook {
+	if (fetch.wasActive || len(step.Unreported) > maxNodesAtEachLook) && at.Sub(fetch.lookedAt) < minFetchLook {
 		return
 	}
+	fetch.lookedAt = at
 	message := g.describeImageFetch(v, step, w.fence)
 	if message != "" || fetch.wasActive {
 		w.since = at
@@ -56,8 +58,12 @@ func (g *launchBarrier) followImageFetch(ctx context.Context, v *fsm.View, key w
 	})
 }
 
-// minFetchLook is the least time between two looks at all nodes of a step that fetches. It is below the shortest prepare timeout.
-const minFetchLook = 250 * time.Millisecond
+const (
+	// minFetchLook is the least time between two looks at all nodes of a step that fetches, or that has more than maxNodesAtEachLook
+	// nodes. It is below the shortest prepare timeout.
+	minFetchLook       = 250 * time.Millisecond
+	maxNodesAtEachLook = 256
+)
 
 // containerStep returns the step that a key waits for, if that has a container.
 func containerStep(v *fsm.View, key workKey) *apiv1.Step {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/identity"
+	"github.com/muster-hpc/muster/fsm/parts/launch"
 	"github.com/muster-hpc/muster/fsm/parts/restore"
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/fsm/records"
@@ -283,6 +284,11 @@ func (f *findings) describeAttempt(adopt *logv1.AdoptAttempt, parts gangParts) *
 	}
 	adopt.Job, adopt.StartTime, adopt.TimeLimitS, adopt.ImexChannel = first.Job, first.StartTime, first.TimeLimitS, first.ImexChannel
 	adopt.Suspends = f.findLenders(parts)
+	adopt.Placement, adopt.GroupOfNode = launch.PackPlacement(f.view, adopt.Placement)
+	if launch.MustPack(f.view, len(nodes)) && adopt.Job.Status != nil {
+		adopt.Job, adopt.Prepared, adopt.OmitsPrepared = proto.CloneOf(adopt.Job), nil, true
+		adopt.Job.Status.NodeList = "" // Apply folds the names again.
+	}
 	for _, blob := range first.Blobs {
 		if proto.Size(adopt)+len(blob) < maxAdoptionBytes {
 			adopt.Blobs = append(adopt.Blobs, blob)
@@ -319,7 +325,7 @@ func (f *findings) mergeStep(one *apiv1.Step, parts gangParts) *apiv1.Step {
 		return nil
 	}
 	step := proto.CloneOf(one)
-	step.Placement = &apiv1.Placement{}
+	step.Placement, step.NodeList = &apiv1.Placement{}, "" // Apply folds the names again.
 	for _, number := range nodes {
 		own := parts[number].GetSteps()
 		i := slices.IndexFunc(own, func(s *apiv1.Step) bool { return s.Id == one.Id })
@@ -355,9 +361,11 @@ func appendShare(p *apiv1.Placement, number uint32, share *apiv1.NodeGroup) {
 	group := proto.CloneOf(share)
 	if n := len(p.Groups); n > 0 {
 		last := p.Groups[n-1]
-		group.Nodes = last.Nodes
-		if last.Nodes[len(last.Nodes)-1] != number && proto.Equal(last, group) {
-			last.Nodes = append(last.Nodes, number)
+		nodes := last.Nodes
+		last.Nodes, group.Nodes = nil, nil // Comparing them for each node would take quadratic time.
+		isSame := proto.Equal(last, group)
+		if last.Nodes = nodes; isSame && nodes[len(nodes)-1] != number {
+			last.Nodes = append(nodes, number)
 			return
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/launch"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	"github.com/muster-hpc/muster/ops/host/wake"
@@ -269,6 +270,7 @@ func placing(v *fsm.View, w *sched.Placement) *logv1.Command {
 	}
 	setArrayIndex(v, w, p)
 	putScriptNodeFirst(v, p.JobId, p.Placement)
+	p.Placement, p.GroupOfNode = launch.PackPlacement(v, p.Placement)
 	return &logv1.Command{Op: &logv1.Command_Place{Place: p}}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/parts/launch"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/sched"
@@ -25,10 +26,13 @@ const (
 
 // unprepared are the nodes of an attempt that failed to prepare it, and those that are not ready yet.
 func (g *launchBarrier) unprepared(v *fsm.View, key workKey, w *waiting, nodes []uint32) (failed []*apiv1.UnpreparedNode, unready []uint32) {
-	marks := v.Attempt(key.job, key.attempt).GetUnprepared()
+	marks := map[uint32]*apiv1.UnpreparedNode{}
+	for _, mark := range slices.Backward(v.Attempt(key.job, key.attempt).GetUnprepared()) { // A node's first mark counts.
+		marks[mark.Node] = mark
+	}
 	for _, n := range nodes {
-		if i := slices.IndexFunc(marks, func(u *apiv1.UnpreparedNode) bool { return u.Node == n }); i >= 0 {
-			failed = append(failed, marks[i])
+		if mark := marks[n]; mark != nil {
+			failed = append(failed, mark)
 		} else if g.readinessOf(key, w, n) == nil {
 			unready = append(unready, n)
 		}
@@ -126,6 +130,7 @@ func (g *launchBarrier) replace(v *fsm.View, key workKey, w *waiting, nodes int,
 	place.Placement, place.Spares, place.Partition = mirror.Placement(p.Groups, p.Epochs), mirror.Placement(p.Spares, p.SpareEpochs), p.Partition
 	place.Reservation = a.Reservation
 	putScriptNodeFirst(v, place.JobId, place.Placement)
+	place.Placement, place.GroupOfNode = launch.PackPlacement(v, place.Placement)
 	return &logv1.Command{Op: &logv1.Command_Place{Place: place}}
 }
 

@@ -82,12 +82,16 @@ func (s *settlement) adoptLateWork(ctx context.Context, v *fsm.View) {
 
 // describeLateWork is the alarm about work that nodes keep for adoption; empty if there is none.
 func (s *settlement) describeLateWork(f *findings, nodes []*apiv1.Node) string {
-	causes := map[uint32]string{}
+	causes, causeOf := map[uint32]string{}, map[placementKey]string{}
 	var names []string
 	var deadline time.Time
 	for _, n := range nodes {
 		for _, live := range f.reports[n.Number].GetLive() {
-			cause := s.whyNotAdopted(f, live)
+			cause, isKnown := causeOf[keyOfPast(live.Attempt)]
+			if !isKnown {
+				cause = s.whyNotAdopted(f, live)
+				causeOf[keyOfPast(live.Attempt)] = cause
+			}
 			if cause == "" {
 				continue
 			}

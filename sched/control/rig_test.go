@@ -418,6 +418,7 @@ func (a *agent) sync() {
 		if said := a.says.Load(); said != nil {
 			b.Actual = append(b.Actual, &nodev1.ActualAttempt{
 				JobId: at.JobId, Fence: at.Fence, State: nodev1.WorkState_WORK_STATE_PREPARING, RunsProlog: said.RunsProlog, Awaited: said.Awaited,
+				Steps: said.Steps,
 			})
 			continue
 		}

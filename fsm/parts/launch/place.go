@@ -31,6 +31,7 @@ func (m *Manager) Place(p *logv1.Place) *logv1.Result {
 	if refusal := checkRestoreSettled(m.View(), job.Id); refusal != nil {
 		return txn.Refused(refusal)
 	}
+	p.Placement = UnpackPlacement(p.Placement, p.GroupOfNode) // checkPlacement refuses nil.
 	current := m.State.Attempt(job.Id, job.Status.Attempt)
 	replacing := current != nil && p.Attempt == current.Number && current.State == records.AttemptPreparing
 	refusal := m.checkPlacing(p, job, current, replacing)

@@ -34,7 +34,8 @@ func (m *Manager) StartAttempt(c *logv1.StartAttempt) *logv1.Result {
 				"cleanup of attempt %d of job %d is not confirmed on every node", before.Number, c.JobId))
 		}
 	}
-	if refusal := m.CheckPrepared(txn.JobSubject(c.JobId), a.Placement, c.Prepared); refusal != nil {
+	prepared := UnpackPrepared(a.Placement, c.Prepared, c.Packed)
+	if refusal := m.CheckPrepared(txn.JobSubject(c.JobId), a.Placement, prepared); refusal != nil {
 		return txn.Refused(refusal)
 	}
 	for _, u := range a.Unprepared {
@@ -56,7 +57,7 @@ func (m *Manager) StartAttempt(c *logv1.StartAttempt) *logv1.Result {
 	if m.Progress.HoldIfCheckpointIsLost(next) {
 		return &logv1.Result{Attempt: a.Number}
 	}
-	next.State, next.Prepared, next.StartTime, next.Revision = records.AttemptRunning, c.Prepared, m.Now(), m.Revision
+	next.State, next.Prepared, next.StartTime, next.Revision = records.AttemptRunning, prepared, m.Now(), m.Revision
 	limit, mayBeCapped := runs.FirstLimit(m.View(), m.Reservations.Book(m.View()), m.State.Job(c.JobId), next)
 	if !mayBeCapped {
 		limit.Seconds = m.untilDeadline(m.State.Job(c.JobId), next.TimeLimitS)
@@ -82,7 +83,7 @@ func (m *Manager) StartAttempt(c *logv1.StartAttempt) *logv1.Result {
 	})
 	if id, has := records.FirstStepID(job.Spec.Kind); has {
 		if step := m.State.Step(c.JobId, a.Number, id); step != nil && !step.Ending {
-			m.runStep(step, StepPrepared(step.Placement, c.Prepared))
+			m.runStep(step, StepPrepared(step.Placement, prepared))
 		}
 	}
 	m.Blame.ClearLaunchFailures(records.NodesOf(a.Placement))

@@ -121,14 +121,15 @@ func (m *Manager) StartStep(c *logv1.StartStep) *logv1.Result {
 	if attempts.AwaitsFormerHolder(m.State.Attempt(c.JobId, step.Attempt), step) {
 		return txn.Refused(txn.Refuse("NODE_UNACCOUNTED", subject, "a node that was replaced for %s has not confirmed its cleanup", subject))
 	}
-	if refusal := m.CheckPrepared(subject, step.Placement, c.Prepared); refusal != nil {
+	prepared := UnpackPrepared(step.Placement, c.Prepared, c.Packed)
+	if refusal := m.CheckPrepared(subject, step.Placement, prepared); refusal != nil {
 		return txn.Refused(refusal)
 	}
 	if refusal := containers.CheckStep(m.View(), step); refusal != nil { // An agent was replaced since the step was created.
 		m.Attempts.OrderStepEnd(step, apiv1.StepState_STEP_STATE_FAILED, refusal.Sentence)
 		return &logv1.Result{StepId: step.Id, Attempt: step.Attempt}
 	}
-	m.runStep(step, c.Prepared)
+	m.runStep(step, prepared)
 	if m.State.Level() >= level.Launch {
 		m.Blame.ClearLaunchFailures(step.Unreported)
 	}

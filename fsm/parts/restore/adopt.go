@@ -51,6 +51,10 @@ func (m *Manager) adoptAttempt(restore *logv1.Restore, c *logv1.AdoptAttempt) *a
 		}
 		return nil
 	}
+	c.Placement = launch.UnpackPlacement(c.Placement, c.GroupOfNode)
+	if c.OmitsPrepared {
+		c.Prepared = launch.UnpackPrepared(c.Placement, nil, &logv1.PackedPorts{Nodes: uint32(len(records.NodesOf(c.Placement)))})
+	}
 	record, refusal := m.findRecordToAdopt(restore, c)
 	if refusal != nil {
 		return refusal

@@ -28,6 +28,8 @@ const (
 
 // Checker caches the planner's verdicts by request class. The zero value is ready to use.
 type Checker struct {
+	width widthChecker
+
 	// planning guards cluster and resolved, and is taken before mu. Cached verdicts do not wait for it.
 	planning sync.Mutex
 	cluster  *idleCluster

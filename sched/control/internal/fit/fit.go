@@ -38,6 +38,9 @@ func (f *Checker) Check(v *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal
 				limits: mirror.JobLimits(v, draft, partition),
 			}
 			why := f.checkQuery(v, &query)
+			if why == nil {
+				why = f.width.check(v, spec.Resources, partition)
+			}
 			if why == nil && len(job.Partitions) > 1 {
 				why = checkMaxTime(v.Partition(partition), job.TimeLimitS)
 			}
