@@ -23,8 +23,10 @@ type Portion struct {
 }
 
 // Ranks returns the ranks of a step's tasks on a node, ascending; nil if it has none there. It is the only place where ranks come from.
-func Ranks(step *apiv1.Step, node uint32) []uint32 {
-	portions := Portions(step, node)
+func Ranks(step *apiv1.Step, node uint32) []uint32 { return RanksOf(Portions(step, node)) }
+
+// RanksOf is Ranks for a caller that has the node's portions.
+func RanksOf(portions []Portion) []uint32 {
 	if len(portions) == 1 {
 		return portions[0].Ranks
 	}
@@ -37,6 +39,20 @@ func Ranks(step *apiv1.Step, node uint32) []uint32 {
 
 // Portions returns what the parts of a step have on a node, in the order of the parts. A part has a node at most once.
 func Portions(step *apiv1.Step, node uint32) []Portion {
+	return PortionsAt(step, node, nil, 0)
+}
+
+// PortionsAt is Portions for a caller that knows the node as own.Nodes[within]. It searches only a step of several parts.
+func PortionsAt(step *apiv1.Step, node uint32, own *apiv1.NodeGroup, within int) []Portion {
+	indexIn := func(g *apiv1.NodeGroup) int {
+		switch {
+		case g == own:
+			return within
+		case own == nil || len(step.PartRanks) > 0:
+			return slices.Index(g.Nodes, node)
+		}
+		return -1
+	}
 	var found []Portion
 	part, base := 0, uint32(0)
 	groups := step.Placement.GetGroups()
@@ -50,7 +66,7 @@ func Portions(step *apiv1.Step, node uint32) []Portion {
 		if end == begin {
 			break // a placement that does not match its part_ranks; Apply stores none
 		}
-		if p, has := portion(step, part, base, groups[begin:end], node); has {
+		if p, has := portion(step, part, base, groups[begin:end], node, indexIn); has {
 			found = append(found, p)
 		}
 		begin, base = end, next
@@ -58,10 +74,10 @@ func Portions(step *apiv1.Step, node uint32) []Portion {
 	return found
 }
 
-func portion(step *apiv1.Step, part int, base uint32, groups []*apiv1.NodeGroup, node uint32) (Portion, bool) {
+func portion(step *apiv1.Step, part int, base uint32, groups []*apiv1.NodeGroup, node uint32, indexIn func(*apiv1.NodeGroup) int) (Portion, bool) {
 	before := 0
 	for i, g := range groups {
-		within := slices.Index(g.Nodes, node)
+		within := indexIn(g)
 		if within < 0 {
 			before += len(g.Nodes)
 			continue

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"connectrpc.com/connect/v2"
@@ -36,21 +35,11 @@ func (s peerService) Propose(ctx context.Context, request *peerv1.ProposeRequest
 			return nil, err
 		}
 	}
-	response := &peerv1.ProposeResponse{Results: make([]*logv1.Result, len(request.Commands))}
-	errs := make([]error, len(request.Commands))
-	if len(request.Commands) == 1 {
-		response.Results[0], errs[0] = s.core.Apply(ctx, request.Commands[0])
-	} else {
-		var group sync.WaitGroup
-		for i, command := range request.Commands {
-			group.Go(func() { response.Results[i], errs[i] = s.core.Apply(ctx, command) })
-		}
-		group.Wait()
-	}
-	if err := errors.Join(errs...); err != nil {
+	results, err := s.core.ApplyAll(ctx, request.Commands)
+	if err != nil {
 		return nil, s.core.Translate(err)
 	}
-	return response, nil
+	return &peerv1.ProposeResponse{Results: results}, nil
 }
 
 // forwardable checks that a command is one that a follower may pass on, for the kind of principal that may ask for it.

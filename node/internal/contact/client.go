@@ -59,6 +59,8 @@ type Config struct {
 type Client struct {
 	cfg     Config
 	relayed atomic.Bool
+	// lists is nil until a controller has shown that it can leave out the lists that the agent has.
+	lists atomic.Pointer[longLists]
 }
 
 // New returns a client that starts with the direct route.

@@ -29,12 +29,18 @@ type livenessBatcher struct {
 // urgentInFlight bounds the messages on their way to the leader while one of them is urgent.
 const urgentInFlight = 16
 
-// Between two batches there is beatSpacing for each agent that syncs here, at most beatSpacingMost: each batch costs the controllers a log
-// entry, and what many agents say within moments is to share it. With few agents nothing waits.
+// Between two batches there is batchSpacing for each node of the cluster, at most maxBatchSpacing: each batch costs the controllers a
+// log entry, and what many agents say within moments is to share it. With few agents nothing waits.
 const (
-	beatSpacing     = 20 * time.Microsecond
-	beatSpacingMost = 10 * time.Millisecond
+	batchSpacing    = 10 * time.Microsecond
+	maxBatchSpacing = 50 * time.Millisecond
 )
+
+// untilNextBatch goes by the wall clock, so that the batches of all controllers share an entry too.
+func (s *Service) untilNextBatch() time.Duration {
+	spacing := min(time.Duration(max(1, s.core.Replica.View().PoweredNodeCount()))*batchSpacing, maxBatchSpacing)
+	return spacing - time.Duration(time.Now().UnixNano())%spacing
+}
 
 // grantsPerTurn bounds the Syncs that are woken before other work gets a turn. Raft's heartbeats would otherwise wait behind the
 // thousands that the first entry of a term grants.
@@ -113,7 +119,7 @@ func (b *livenessBatcher) run() {
 			b.mu.Unlock()
 			return
 		}
-		b.next = time.Now().Add(min(time.Duration(b.service.sessions.count())*beatSpacing, beatSpacingMost))
+		b.next = time.Now().Add(b.service.untilNextBatch())
 		b.mu.Unlock()
 		b.service.reportLiveness(batch)
 	}

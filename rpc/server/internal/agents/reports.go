@@ -20,11 +20,11 @@ func (h *hold) report(ctx context.Context, view *fsm.View) (*fsm.View, error) {
 		return nil, err
 	}
 	for _, reports := range divide(h.request.Reports) {
-		result, err := h.service.core.Propose(ctx, &logv1.Command{
+		result, err := h.service.reports.propose(ctx, &logv1.Command{
 			Principal: rpc.PrincipalOf(ctx),
 			Op: &logv1.Command_ReportTasks{ReportTasks: &logv1.ReportTasks{
 				Node: h.request.Node, Epoch: h.request.Epoch, Instance: h.request.Instance, Reports: reports}},
-		}, true)
+		})
 		if err != nil {
 			h.service.core.Log.Debug("reports were not committed", "node", rpc.PrincipalOf(ctx).Name, "error", err)
 			break

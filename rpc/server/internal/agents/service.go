@@ -52,6 +52,7 @@ type Service struct {
 
 	sessions   *sessions
 	liveness   *livenessBatcher
+	reports    *reportBatcher
 	gangs      *desired.Gangs
 	neighbours *neighbours
 	crowd      turnstile.Turnstile // for agents that are woken together
@@ -67,7 +68,7 @@ func New(config Config) *Service {
 		admission: config.Admission,
 		sessions:  newSessions(), gangs: desired.NewGangs(), neighbours: newNeighbours(), crowd: turnstile.New(),
 	}
-	s.liveness = &livenessBatcher{service: s}
+	s.liveness, s.reports = &livenessBatcher{service: s}, &reportBatcher{service: s}
 	return s
 }
 

@@ -302,9 +302,7 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	} else {
 		response.Unchanged = true
 	}
-	if h.request.TakesFoldedCounts {
-		desired.FoldCounts(response.Desired)
-	}
+	h.service.gangs.Shorten(h.request, response)
 	node := view.Node(h.request.Node)
 	response.DrainedByOperator = node.GetDrain() && !node.GetDrainedByHealth() && node.GetResumeTime() == nil &&
 		node.GetDrainCause() == apiv1.DrainCause_DRAIN_CAUSE_UNSPECIFIED

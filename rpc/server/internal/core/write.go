@@ -1,8 +1,10 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"sync"
 
 	"connectrpc.com/connect/v2"
 
@@ -41,6 +43,39 @@ func (c *Controller) Propose(ctx context.Context, command *logv1.Command, repeat
 			return nil
 		})
 	return result, err
+}
+
+// ProposeAll is Propose for repeatable commands that go to the leader in one call. After an error, any of them may have been applied.
+func (c *Controller) ProposeAll(ctx context.Context, commands []*logv1.Command) (results []*logv1.Result, err error) {
+	err = c.OnLeader(ctx, "the requests", c.MayRetry,
+		func(ctx context.Context) (err error) {
+			results, err = c.ApplyAll(ctx, commands)
+			return err
+		},
+		func(ctx context.Context, leader PeerClient) error {
+			answer, err := leader.Propose(ctx, &peerv1.ProposeRequest{Commands: commands})
+			if results = answer.GetResults(); err == nil && len(results) != len(commands) {
+				return fmt.Errorf("the leader gave %d results for %d commands", len(results), len(commands))
+			}
+			return err
+		})
+	return results, err
+}
+
+// ApplyAll applies commands side by side, so that they share log entries.
+func (c *Controller) ApplyAll(ctx context.Context, commands []*logv1.Command) ([]*logv1.Result, error) {
+	results, errs := make([]*logv1.Result, len(commands)), make([]error, len(commands))
+	var group sync.WaitGroup
+	for i, command := range commands {
+		apply := func() { results[i], errs[i] = c.Apply(ctx, command) }
+		if i == len(commands)-1 {
+			apply()
+		} else {
+			group.Go(apply)
+		}
+	}
+	group.Wait()
+	return results, cmp.Or(errs...)
 }
 
 // Commit is Propose for a caller to whom the state machine's refusal is an error like any other.

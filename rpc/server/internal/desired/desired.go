@@ -46,15 +46,6 @@ func Attempts(view *fsm.View, number uint32, known *Gangs) []*nodev1.DesiredAtte
 	return desired(view, number, known)
 }
 
-// FoldCounts folds the only list of an order that has an element for each node of the job.
-func FoldCounts(orders []*nodev1.DesiredAttempt) {
-	for _, order := range orders {
-		for _, step := range order.Steps {
-			step.FoldedTasksPerNode, step.TasksPerNode = notation.FoldCounts(step.TasksPerNode), nil
-		}
-	}
-}
-
 // desired also takes the partial views of tests. Only an *fsm.View gets all of retention's checks.
 func desired(view desiredView, number uint32, known *Gangs) []*nodev1.DesiredAttempt {
 	var orders []*nodev1.DesiredAttempt
@@ -68,8 +59,12 @@ func desired(view desiredView, number uint32, known *Gangs) []*nodev1.DesiredAtt
 				orders = append(orders, leftover(view, job, attempt, left))
 			}
 		}
-		if spot, ok := find(attempt.Placement, number); ok && slices.Contains(attempt.Unaccounted, number) && !isVacant(attempt, number) {
-			orders = append(orders, order(view, job, attempt, number, spot, known))
+		if !known.contains(attempt.Unaccounted, number) || isVacant(attempt, number) {
+			continue
+		}
+		gang := known.of(view, attempt.Placement)
+		if _, isPlaced := gang.spots[number]; isPlaced {
+			orders = append(orders, order(view, job, attempt, number, gang, known))
 		}
 	}
 	return orders
@@ -104,8 +99,8 @@ func leftover(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, left *ap
 }
 
 // order is the order for a node of an attempt's placement.
-func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint32, spot spot, known *Gangs) *nodev1.DesiredAttempt {
-	gang := known.of(view, attempt.Placement)
+func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint32, gang *gangFacts, known *Gangs) *nodev1.DesiredAttempt {
+	spot := gang.spots[number]
 	d := &nodev1.DesiredAttempt{
 		Job:          job,
 		Fence:        attempts.FenceOn(attempt, number),
@@ -145,10 +140,10 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 			d.LimitNotice.GraceS, d.LimitNotice.Sentence = d.LimitNotice.LeadS, job.Status.Cap.Message
 		}
 	}
-	d.PairTest = orderPairTest(view, attempt.PairSearch, number)
+	d.PairTest = orderPairTest(view, attempt.PairSearch, number, known)
 	d.WantsEvidence = attempt.Diagnosis.GetDeadline() != nil && attempt.Failure != apiv1.FailureClass_FAILURE_CLASS_TIME_LIMIT
 	d.WantsThoroughEvidence = d.WantsEvidence && attempt.Diagnosis.IsThorough
-	orderWatch(d, attempt, number)
+	orderWatch(d, attempt, number, known)
 	if attempt.Number > 1 {
 		if before := view.Attempt(job.Id, attempt.Number-1); before != nil {
 			d.RestartReason, d.RestartClass = before.EndSentence, before.Failure
@@ -182,7 +177,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 		}
 	}
 	if attempt.Membership != nil {
-		orderMembership(view, d, attempt, number)
+		orderMembership(view, d, attempt, number, gang)
 	}
 	return d
 }
@@ -277,10 +272,7 @@ func wantAttempt(state apiv1.AttemptState) nodev1.WorkState {
 // orderStep returns the order for one step, or nil if there is nothing to do for it on this node: it is not part of it,
 // or has reported its end.
 func orderStep(view desiredView, step *apiv1.Step, number uint32, known *Gangs) *nodev1.DesiredStep {
-	if _, ok := find(step.Placement, number); !ok {
-		return nil
-	}
-	awaited := slices.Contains(step.Unreported, number)
+	awaited := known.contains(step.Unreported, number)
 	want := nodev1.WorkState_WORK_STATE_UNSPECIFIED
 	switch {
 	case fsm.StepEnded(step.State) || step.Ending:
@@ -297,11 +289,16 @@ func orderStep(view desiredView, step *apiv1.Step, number uint32, known *Gangs) 
 		want = nodev1.WorkState_WORK_STATE_RUNNING
 	}
 	layout := known.layoutOf(step)
+	own, isPlaced := layout.spots[number]
+	if !isPlaced {
+		return nil
+	}
+	portions := shape.PortionsAt(step, number, own.group, own.within)
 	d := &nodev1.DesiredStep{
-		Step:         slim(step, number, awaited),
+		Step:         slim(step, number, portions, awaited),
 		Want:         want,
-		NodeIndex:    layout.index[number],
-		Ranks:        shape.Ranks(step, number),
+		NodeIndex:    uint32(own.index),
+		Ranks:        shape.RanksOf(portions),
 		TasksPerNode: layout.tasks,
 	}
 	d.MasterAddress, d.MasterPort, d.PmiPort = master(view, step)
@@ -312,7 +309,7 @@ func orderStep(view desiredView, step *apiv1.Step, number uint32, known *Gangs) 
 // slim leaves out of a step what a node does not need of the others: a gang of 10,000 nodes would send each of them the
 // addresses of all. Its placement has the node's own groups alone: one, or one for each part of the step that has tasks there, in the order
 // of the parts; their tasks follow one another in the node's ranks.
-func slim(step *apiv1.Step, number uint32, awaited bool) *apiv1.Step {
+func slim(step *apiv1.Step, number uint32, portions []shape.Portion, awaited bool) *apiv1.Step {
 	s := &apiv1.Step{
 		JobId:        step.JobId,
 		Id:           step.Id,
@@ -335,7 +332,7 @@ func slim(step *apiv1.Step, number uint32, awaited bool) *apiv1.Step {
 		FirstFailure: step.FirstFailure,
 		Placement:    &apiv1.Placement{},
 	}
-	for _, p := range shape.Portions(step, number) {
+	for _, p := range portions {
 		s.Placement.Groups = append(s.Placement.Groups, &apiv1.NodeGroup{
 			Nodes: []uint32{number}, CpuMask: p.Group.CpuMask, GpuMask: p.Group.GpuMask, MemoryMb: p.Group.MemoryMb, Tasks: p.Group.Tasks, Gres: p.Group.Gres,
 		})
@@ -362,23 +359,6 @@ func master(view desiredView, step *apiv1.Step) (address string, port, pmiPort u
 		return node.Spec.GetTaskAddress(), 0, 0
 	}
 	return "", 0, 0
-}
-
-// spot is a node's place in a placement.
-type spot struct {
-	index int // among all nodes, in rank order
-	group *apiv1.NodeGroup
-}
-
-func find(placement *apiv1.Placement, number uint32) (spot, bool) {
-	before := 0
-	for _, group := range placement.GetGroups() {
-		if j := slices.Index(group.Nodes, number); j >= 0 {
-			return spot{index: before + j, group: group}, true
-		}
-		before += len(group.Nodes)
-	}
-	return spot{}, false
 }
 
 // counts returns the CPUs and tasks of each node in rank order, and the number of tasks in all.

@@ -18,11 +18,10 @@ func isVacant(a *apiv1.Attempt, node uint32) bool {
 }
 
 // orderMembership completes the order of an attempt whose nodes have changed.
-func orderMembership(view desiredView, d *nodev1.DesiredAttempt, a *apiv1.Attempt, number uint32) {
+func orderMembership(view desiredView, d *nodev1.DesiredAttempt, a *apiv1.Attempt, number uint32, gang *gangFacts) {
 	d.Generation = a.Membership.Generation
 	for _, node := range a.Membership.Vacant {
-		spot, _ := find(a.Placement, node)
-		d.VacantSlots = append(d.VacantSlots, uint32(spot.index))
+		d.VacantSlots = append(d.VacantSlots, uint32(gang.spots[node].index))
 	}
 	if changes := a.Membership.Changes; len(changes) > 0 {
 		last := changes[len(changes)-1]

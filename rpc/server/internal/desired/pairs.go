@@ -8,11 +8,11 @@ import (
 )
 
 // orderPairTest returns a node's part in the current round of a search; nil if there is no search.
-func orderPairTest(view desiredView, search *apiv1.PairSearch, number uint32) *nodev1.DesiredPairTest {
+func orderPairTest(view desiredView, search *apiv1.PairSearch, number uint32, known *Gangs) *nodev1.DesiredPairTest {
 	if search == nil {
 		return nil
 	}
-	if !slices.Contains(search.Unanswered, number) {
+	if !known.contains(search.Unanswered, number) {
 		return &nodev1.DesiredPairTest{}
 	}
 	order := &nodev1.DesiredPairTest{WantsAnswer: true, Round: search.Round}

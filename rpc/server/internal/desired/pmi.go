@@ -32,7 +32,7 @@ func orderPMITree(view desiredView, d *nodev1.DesiredStep, step *apiv1.Step, lay
 func findPMIListener(step *apiv1.Step, layout *stepLayout, index int) *apiv1.PreparedNode {
 	for i := range step.Prepared {
 		p := step.Prepared[(index+i)%len(step.Prepared)]
-		if p.PmiPort != 0 && int(layout.index[p.Node]) == index {
+		if p.PmiPort != 0 && layout.spots[p.Node].index == index {
 			return p
 		}
 	}

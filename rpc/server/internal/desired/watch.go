@@ -1,16 +1,14 @@
 package desired
 
 import (
-	"slices"
-
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // orderWatch gives a node its part in an attempt's hang detection.
-func orderWatch(d *nodev1.DesiredAttempt, attempt *apiv1.Attempt, node uint32) {
-	awaitsNode := func(r *apiv1.HangReport) bool { return r.GetDeadline() != nil && slices.Contains(r.Unanswered, node) }
+func orderWatch(d *nodev1.DesiredAttempt, attempt *apiv1.Attempt, node uint32, known *Gangs) {
+	awaitsNode := func(r *apiv1.HangReport) bool { return r.GetDeadline() != nil && known.contains(r.Unanswered, node) }
 	if awaitsNode(attempt.Hang) {
 		d.InspectsHang = attempt.Hang.Number
 	}

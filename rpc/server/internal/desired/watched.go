@@ -11,10 +11,7 @@ import (
 // watchedPeers returns the nodes to which a placement's node watches the network: the next two in rank order, and the opposite one.
 // That covers every pair of up to seven nodes, and any split of more into groups, at a cost that does not grow with the job.
 func watchedPeers(view desiredView, placement *apiv1.Placement, index int) []*nodev1.Peer {
-	count := 0
-	for _, group := range placement.GetGroups() {
-		count += len(group.Nodes)
-	}
+	count := countNodes(placement)
 	var peers []*nodev1.Peer
 	for _, distance := range slices.Compact([]int{1, 2, max(2, count/2)}) {
 		if distance >= count {

@@ -103,8 +103,8 @@ func StepShares(view *fsm.View, step *apiv1.Step) []*apiv1.NodeShare {
 	seen := map[uint32]int{} // shares of a node so far: it has one for each part
 	i := 0
 	for _, group := range step.Placement.GetGroups() {
-		for _, number := range group.Nodes {
-			if portions := shape.Portions(step, number); seen[number] < len(portions) {
+		for within, number := range group.Nodes {
+			if portions := shape.PortionsAt(step, number, group, within); seen[number] < len(portions) {
 				list[i].Ranks = foldRanks(portions[seen[number]].Ranks)
 			}
 			seen[number]++
