@@ -30,8 +30,12 @@ type Config struct {
 	Client *client.Client
 	// Witnesses has the node's certificate too. With nil the node has no witnesses and is none, like one with an older agent.
 	Witnesses *client.Witnesses
+	// FeignsWitnesses gives a node without Witnesses some, which it confirms and never calls.
+	FeignsWitnesses bool
 	// Peers probes silent nodes of the node's jobs; may be nil.
 	Peers witness.Peers
+	// AlivePort is what its steps report as their supervisors' port. Nothing listens there, so it is for nodes that no peer probes.
+	AlivePort uint32
 	// KeepsAddresses makes the node ignore the controllers that it hears of. With one address, it has no standby connection.
 	KeepsAddresses bool
 }
@@ -90,7 +94,7 @@ type Agent struct {
 	news     wake.Signal
 	leased   chan struct{}
 
-	keepsAddresses, hasWitnessPort, probes bool
+	keepsAddresses, reportsWitnesses, callsWitnesses, probes bool
 
 	mu    sync.Mutex
 	lease *lease.Lease
@@ -130,7 +134,7 @@ func New(cfg Config) (*Agent, error) {
 		news:     wake.NewSignal(),
 		leased:   make(chan struct{}),
 		answered: map[string]bool{},
-		work:     work{taskAddress: cfg.Spec.GetTaskAddress()},
+		work:     work{taskAddress: cfg.Spec.GetTaskAddress(), alivePort: cfg.AlivePort},
 
 		workChanged:    make(chan struct{}),
 		keepsAddresses: cfg.KeepsAddresses,
@@ -142,7 +146,8 @@ func New(cfg Config) (*Agent, error) {
 	})
 	a.openWitnesses(cfg.Witnesses, log)
 	a.prober = peers.NewProber(cfg.Peers, a.news.Notify, log)
-	a.hasWitnessPort, a.probes = cfg.Witnesses != nil, cfg.Peers != nil
+	a.callsWitnesses, a.probes = cfg.Witnesses != nil, cfg.Peers != nil
+	a.reportsWitnesses = a.callsWitnesses || cfg.FeignsWitnesses
 	return a, nil
 }
 
@@ -155,7 +160,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	var parts sync.WaitGroup
 	defer parts.Wait()
 	defer cancel()
-	parts.Go(func() { a.extender.Run(ctx) })
+	if a.callsWitnesses {
+		parts.Go(func() { a.extender.Run(ctx) })
+	}
 	if a.probes {
 		parts.Go(func() { a.prober.Run(ctx) })
 	}
@@ -277,7 +284,7 @@ func (a *Agent) newSync(address string) contact.Sync {
 	}
 	apply := func(res *nodev1.SyncResponse) bool { return a.applySync(address, res) }
 	next := contact.Sync{Request: request, LeaseLeft: a.lease.Remaining(), Apply: apply}
-	if a.hasWitnessPort {
+	if a.reportsWitnesses {
 		request.Witnesses = a.extender.Report()
 	}
 	if a.extender.HasWitnesses() {

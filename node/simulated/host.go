@@ -17,10 +17,15 @@ import (
 )
 
 // Handler returns the real agent's API for this node. roots returns the CAs that users' tokens are checked against.
-func (a *Agent) Handler(roots func() *x509.CertPool) http.Handler {
+func (a *Agent) Handler(roots func() *x509.CertPool, relays serve.AgentCaller) http.Handler {
 	h, log := host{a}, slog.New(slog.DiscardHandler)
 	guard := &rpc.Guard{Verifier: rpc.NewVerifier(roots, nodev1.TokenAudience_TOKEN_AUDIENCE_AGENTS, nil), Settings: h.Settings, Log: log}
-	return serve.Handler(h, guard, log)
+	return serve.Handler(relayingHost{h, relays}, guard, log)
+}
+
+type relayingHost struct {
+	host
+	serve.AgentCaller
 }
 
 // host is serve.Host. Its tasks write nothing and discard their input.

@@ -40,6 +40,7 @@ type tasks struct {
 // work is what a node pretends to run. The real agent's reconcile.Reconcile decides, and each action succeeds at once.
 type work struct {
 	taskAddress string
+	alivePort   uint32
 	desired     []*nodev1.DesiredAttempt
 	// attempts are in the order of their arrival.
 	attempts []*attempt
@@ -187,7 +188,8 @@ func (w *work) describe() []*nodev1.ActualAttempt {
 		actual := &nodev1.ActualAttempt{JobId: at.Job, Fence: at.Fence, State: workState(at.Started), Address: w.taskAddress}
 		for _, step := range at.Steps {
 			if step.Phase != reconcile.PhaseEnded {
-				actual.Steps = append(actual.Steps, &nodev1.ActualStep{StepId: step.ID, State: workState(step.Phase == reconcile.PhaseRunning)})
+				state := workState(step.Phase == reconcile.PhaseRunning)
+				actual.Steps = append(actual.Steps, &nodev1.ActualStep{StepId: step.ID, State: state, AlivePort: w.alivePort})
 			}
 		}
 		all = append(all, actual)

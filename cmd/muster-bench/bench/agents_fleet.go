@@ -22,6 +22,8 @@ const (
 	hostNiceness = "7"
 	// joinsAtOnce bounds the agents that have begun to join and have no lease yet.
 	joinsAtOnce = 128
+	// lightJoinsAtOnce lets 20,000 agents join within minutes: the planner sorts all nodes again after each batch.
+	lightJoinsAtOnce = 1024
 	// censusInterval is the pause between two looks at the agents, and agentsPatience how long the last agent is waited for.
 	censusInterval   = 500 * time.Millisecond
 	agentsPatience   = 10 * time.Minute
@@ -31,10 +33,11 @@ const (
 // fleet is the processes that host the simulated agents.
 type fleet struct {
 	agents int
-	// gpus and isLight are as in hostConfig. Light agents connect to the leader.
-	gpus    int
-	isLight bool
-	hosts   []hostProcess
+	// gpus, isLight and isWide are as in hostConfig. Light agents connect to the leader, unless they are wide: those spread over all
+	// controllers, as real agents do.
+	gpus            int
+	isLight, isWide bool
+	hosts           []hostProcess
 	// dir has the agents' certificates.
 	dir string
 	// say reports progress, which it last did at saidAt.
@@ -58,21 +61,27 @@ func (f *fleet) start(ctx context.Context, r *run) error {
 	if f.dir, err = os.MkdirTemp("/dev/shm", "muster-bench-"); err != nil {
 		f.dir = filepath.Join(r.cluster.Dir(), "simulated")
 	}
-	config := hostConfig{Dir: f.dir, CADir: filepath.Join(r.cluster.Dir(), "ca"), GPUs: f.gpus, IsLight: f.isLight, HeapBytes: heapBytes(f.agents)}
+	config := hostConfig{Dir: f.dir, CADir: filepath.Join(r.cluster.Dir(), "ca"), GPUs: f.gpus, IsLight: f.isLight, IsWide: f.isWide}
+	if config.HeapBytes = heapBytes(f.agents); f.isLight && f.isWide {
+		config.HeapBytes = min(config.HeapBytes, heapPerLightAgent)
+	}
 	for _, p := range status.Processes {
-		isWanted := !f.isLight || p.Name == status.Leader
+		isWanted := !f.isLight || f.isWide || p.Name == status.Leader
 		if p.Role == localcluster.RoleController && isWanted {
 			config.Controllers = append(config.Controllers, p.Address)
 		}
 	}
-	perProcess := agentsPerProcess
+	perProcess, atOnce := agentsPerProcess, joinsAtOnce
 	if f.isLight {
 		perProcess = lightAgentsPerProcess
+	}
+	if f.isLight && f.isWide {
+		atOnce = min(lightJoinsAtOnce, f.agents/8)
 	}
 	for config.Last < f.agents {
 		config.First = config.Last + 1
 		config.Last = min(config.Last+perProcess, f.agents)
-		config.JoinsAtOnce = max(1, joinsAtOnce*(config.Last-config.First+1)/f.agents)
+		config.JoinsAtOnce = max(1, atOnce*(config.Last-config.First+1)/f.agents)
 		if err := f.startHost(config); err != nil {
 			return fmt.Errorf("start a process for simulated agents: %w", err)
 		}
@@ -103,7 +112,9 @@ func (f *fleet) startHost(config hostConfig) error {
 		return err
 	}
 	// Ten of them get about as much CPU as two controllers. A kernel without this file shares the CPUs among threads instead.
-	_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", cmd.Process.Pid), []byte(hostNiceness), 0)
+	if hasFewHosts := config.IsLight && config.IsWide && f.agents < 5*lightAgentsPerProcess; !hasFewHosts {
+		_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", cmd.Process.Pid), []byte(hostNiceness), 0)
+	}
 	host := hostProcess{cmd: cmd, requests: json.NewEncoder(in), answers: json.NewDecoder(out)}
 	f.hosts = append(f.hosts, host)
 	return host.requests.Encode(config)

@@ -38,6 +38,12 @@ const (
 	simulatedFeature = "simulated"
 	// nodesPerBlock and nodesPerSwitch shape the network of nodes with GPUs.
 	nodesPerBlock, nodesPerSwitch = 32, 256
+	// longNamePrefix and five digits make 60 characters.
+	longNamePrefix = "simulated-training-cluster-with-rather-long-host-names-"
+	// unresolvedDomain ends the long task addresses. Go's resolver refuses such a name without asking a server (RFC 7686).
+	unresolvedDomain = ".onion"
+	// unprobedPort is as long in a log entry as a real supervisor's port.
+	unprobedPort = 40_000
 	// agentHeaderTimeout and agentIdleTimeout are those of muster-agent's port.
 	agentHeaderTimeout, agentIdleTimeout = 10 * time.Second, 10 * time.Minute
 )
@@ -49,13 +55,16 @@ type hostConfig struct {
 	// Dir gets a tls directory for each agent; CADir has the cluster's CA.
 	Dir, CADir  string
 	Controllers []string
-	// The agents are named vFirst to vLast.
+	// The agents have the numbers First to Last.
 	First, Last int
 	JoinsAtOnce int
 	// HeapBytes is for each agent.
 	HeapBytes int
-	// IsLight gives each agent one connection, to the only address in Controllers, no port of its own and no poll for certificates.
+	// IsLight gives each agent one connection, to one of Controllers, no witness to call and no poll for certificates. Unless
+	// IsWide is set, it has no port of its own either.
 	IsLight bool
+	// IsWide gives the agents names and task addresses of 60 characters.
+	IsWide bool
 	// GPUs of each node. Nodes with GPUs are also in blocks and at switches.
 	GPUs int
 }
@@ -117,7 +126,7 @@ type agentHost struct {
 	hostConfig
 	ca    *pki.CA
 	group *errgroup.Group
-	// sharedPort is the address of all light agents.
+	// sharedPort is the address of the agents without a port of their own.
 	sharedPort net.Listener
 
 	mu     sync.Mutex
@@ -199,7 +208,7 @@ func (h *agentHost) answerRequests(ctx context.Context, requests *json.Decoder, 
 
 // startAgent returns when the agent has a lease. Its port, its connections and its poll for certificates are those of muster-agent.
 func (h *agentHost) startAgent(ctx context.Context, number int) error {
-	name := simulatedName(number)
+	name := h.nameOf(number)
 	identity, err := h.issueIdentity(name)
 	if err != nil {
 		return err
@@ -212,16 +221,22 @@ func (h *agentHost) startAgent(ctx context.Context, number int) error {
 		return fmt.Errorf("agent %s: %w", name, err)
 	}
 	hosted := hostedAgent{name: name, kill: func() { kill(errKilled) }}
-	port := h.sharedPort
-	if !h.IsLight {
-		if port, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+	port, hasOwnPort := h.sharedPort, !h.IsLight || h.IsWide
+	if hasOwnPort {
+		if port, err = net.Listen("tcp", h.listenAddress(number)); err != nil {
 			return fmt.Errorf("open a port for agent %s: %w", name, err)
 		}
 		context.AfterFunc(ctx, func() { port.Close() })
 	}
-	spec := h.nodeSpec(number, port.Addr().String())
-	calls := client.OpenForSyncs(client.Direct{Controllers: h.Controllers, TLS: identity.ClientTLS(rpc.RoleController, ""), NodeName: name})
+	spec, controllers := h.nodeSpec(number, port.Addr().String()), h.Controllers
+	if h.IsLight {
+		controllers = []string{controllers[number%len(controllers)]}
+	}
+	calls := client.OpenForSyncs(client.Direct{Controllers: controllers, TLS: identity.ClientTLS(rpc.RoleController, ""), NodeName: name})
 	config := simulated.Config{Dir: identity.Dir(), Client: calls, Spec: spec, KeepsAddresses: h.IsLight}
+	if h.IsLight && h.IsWide {
+		config.FeignsWitnesses, config.AlivePort = true, unprobedPort
+	}
 	if !h.IsLight {
 		toNodes := identity.ClientTLS(rpc.RoleNode, "")
 		config.Witnesses, config.Peers = client.OpenWitnesses(toNodes), client.OpenPeers(toNodes)
@@ -230,7 +245,7 @@ func (h *agentHost) startAgent(ctx context.Context, number int) error {
 	if err != nil {
 		return err
 	}
-	if !h.IsLight {
+	if hasOwnPort {
 		h.group.Go(func() error { return unlessKilled(serveAgent(agent, identity, port)) })
 	}
 	h.group.Go(func() error {
@@ -259,8 +274,10 @@ func (h *agentHost) startAgent(ctx context.Context, number int) error {
 
 // serveAgent serves the agent's API with its own certificate until port is closed.
 func serveAgent(agent *simulated.Agent, identity *pki.Live, port net.Listener) error {
+	relays := client.OpenRelays(identity.AnonymousTLS(rpc.RoleNode, ""))
+	defer relays.Close()
 	server := &http.Server{
-		Handler: agent.Handler(identity.Roots), TLSConfig: identity.ServerTLS(),
+		Handler: agent.Handler(identity.Roots, relays), TLSConfig: identity.ServerTLS(),
 		ReadHeaderTimeout: agentHeaderTimeout, IdleTimeout: agentIdleTimeout, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
 	}
 	defer server.Close()
@@ -269,11 +286,29 @@ func serveAgent(agent *simulated.Agent, identity *pki.Live, port net.Listener) e
 
 func simulatedName(number int) string { return fmt.Sprintf("v%d", number) }
 
+func (h *agentHost) nameOf(number int) string {
+	if h.IsWide {
+		return fmt.Sprintf("%s%05d", longNamePrefix, number)
+	}
+	return simulatedName(number)
+}
+
+// listenAddress gives light agents one port number, each on its own loopback address. 20,000 numbers would leave too few for connections.
+func (h *agentHost) listenAddress(number int) string {
+	if !h.IsLight {
+		return "127.0.0.1:0"
+	}
+	return fmt.Sprintf("127.77.%d.%d:%d", number/250, 1+number%250, h.sharedPort.Addr().(*net.TCPAddr).Port)
+}
+
 func (h *agentHost) nodeSpec(number int, address string) *apiv1.NodeSpec {
 	spec := &apiv1.NodeSpec{
-		Name: simulatedName(number), Declared: true, Features: []string{simulatedFeature},
+		Name: h.nameOf(number), Declared: true, Features: []string{simulatedFeature},
 		Cpus: simulatedCPUs, Sockets: 1, CoresPerSocket: simulatedCPUs, ThreadsPerCore: 1, MemoryMb: 512 << 10,
 		TaskAddress: "127.0.0.1", AgentAddress: address, AgentVersion: "virtual",
+	}
+	if h.IsWide {
+		spec.TaskAddress = spec.Name[len(unresolvedDomain):] + unresolvedDomain
 	}
 	for index := range uint32(h.GPUs) {
 		spec.Gpus = append(spec.Gpus, &apiv1.Gpu{Index: index, Type: "h100"})

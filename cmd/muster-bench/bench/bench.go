@@ -108,6 +108,10 @@ func (r *run) client(ctx context.Context) (*client.Client, error) {
 
 // Run measures and returns the report; each benchmark has a cluster of its own.
 func Run(ctx context.Context, o Options) (*Report, error) {
+	mostNodes := 5000
+	if o.Simulated {
+		mostNodes = 20_000
+	}
 	for _, n := range []struct {
 		flag             string
 		value            *int
@@ -120,7 +124,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 		{"--jobs", &o.Jobs, 1_000_000, 5_000_000},
 		{"--archived", &o.Archived, 5_000_000, 100_000_000},
 		{"--minutes", &o.Minutes, 10, 7 * 24 * 60},
-		{"--nodes", &o.Nodes, 1000, 5000},
+		{"--nodes", &o.Nodes, 1000, mostNodes},
 		{"--batch-nodes", &o.BatchNodes, 500, 5000},
 		{"--agents", &o.Agents, 10_000, 100_000},
 		{"--stretch", &o.Stretch, 1, 30},

@@ -26,12 +26,12 @@ func (w *simulatedWide) measureReplacement(ctx context.Context) error {
 	if _, err := w.awaitAttempt(ctx, 1); err != nil {
 		return err
 	}
-	stopSrun, err := w.startStep(ctx, job,
+	srun, err := w.startStep(ctx, job,
 		"SLURM_JOB_ID="+job, "SLURM_JOB_NUM_NODES="+nodes, "MUSTER_JOB_ID="+job, "MUSTER_ATTEMPT=1", "MUSTER_GROUP_SIZE="+size)
 	if err != nil {
 		return err
 	}
-	defer stopSrun()
+	defer stopSrun(srun)
 	victim, err := w.lastNodeOf(ctx, job)
 	if err != nil {
 		return err

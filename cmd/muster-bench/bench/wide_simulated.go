@@ -14,8 +14,17 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// spareNodes is how many simulated nodes the jobs leave free. One takes the place of the node that fails.
-const spareNodes = 1
+const (
+	// spareNodes is how many simulated nodes the jobs leave free. One takes the place of the node that fails.
+	spareNodes = 1
+	// mostFullAgents is the widest job whose agents also have standby connections and call their witnesses. More get light agents, because
+	// those connections cost the simulation ten times the memory and the handshakes.
+	mostFullAgents = 1024
+	// leaderTargetMs is the leader's CPU time for each node of a launch or a restart.
+	leaderTargetMs = 0.4
+	// togetherTargetS is the CPU time of the leader and srun for a launch and a restart.
+	togetherTargetS = 15
+)
 
 // simulatedWide is the benchmark "wide" on simulated agents.
 type simulatedWide struct {
@@ -23,11 +32,13 @@ type simulatedWide struct {
 	fleet *fleet
 	// figures are in the order of their first value.
 	figures []*Figure
+	// together is the CPU time of the leader and of srun in this run.
+	together float64
 }
 
 // wideSimulated measures a real srun on simulated nodes, the restart of a job on them, and the replacement of a node.
 func (r *run) wideSimulated(ctx context.Context) error {
-	f := &fleet{agents: r.Nodes + spareNodes, say: r.say, saidAt: time.Now()}
+	f := &fleet{agents: r.Nodes + spareNodes, isWide: true, isLight: r.Nodes > mostFullAgents, say: r.say, saidAt: time.Now()}
 	defer f.stop()
 	if err := f.start(ctx, r); err != nil {
 		return err
@@ -35,27 +46,38 @@ func (r *run) wideSimulated(ctx context.Context) error {
 	if err := f.awaitAll(ctx, censusRequest{}, "have a lease", func(c census) int { return c.Leased }); err != nil {
 		return err
 	}
-	// The handshakes of the standby connections would count as work of the launch.
-	if err := f.awaitAll(ctx, censusRequest{}, "have a standby connection", func(c census) int { return c.WithStandby }); err != nil {
+	// The handshakes of the standby connections, and the choice of witnesses, would count as work of the launch.
+	if err := f.awaitAll(ctx, censusRequest{}, "have witnesses", func(c census) int { return c.WithWitnesses }); err != nil {
 		return err
+	}
+	if !f.isLight {
+		if err := f.awaitAll(ctx, censusRequest{}, "have a standby connection", func(c census) int { return c.WithStandby }); err != nil {
+			return err
+		}
 	}
 	r.say("%d simulated agents are connected", f.agents)
 	w := &simulatedWide{run: r, fleet: f}
 	for i := range r.Repeat {
+		w.together = 0
 		if err := w.measureSrun(ctx, fmt.Sprintf("wide-%d", i)); err != nil {
 			return err
 		}
 		if err := w.measureRestart(ctx, fmt.Sprintf("restart-%d", i)); err != nil {
 			return err
 		}
+		w.record("cpu_leader_and_srun", "CPU s", w.together).Target = togetherTargetS
 	}
-	if r.Nodes%replicaGroups == 0 { // It costs the spare node, so it runs once, and last.
+	if r.Nodes%replicaGroups == 0 && !f.isLight { // It costs the spare node, so it runs once, and last.
 		if err := w.measureReplacement(ctx); err != nil {
 			return err
 		}
 	}
 	for _, figure := range w.figures {
-		r.tell(figure.Name, figure.Unit, figure.Values...)
+		if figure.Target > 0 {
+			r.add(figure.Name, figure.Unit, figure.Target, false, figure.Values)
+		} else {
+			r.tell(figure.Name, figure.Unit, figure.Values...)
+		}
 	}
 	cluster, err := r.usages(ctx)
 	r.tell("memory_of_controllers", "MB", peak(cluster, isController))
@@ -63,14 +85,20 @@ func (r *run) wideSimulated(ctx context.Context) error {
 }
 
 // record adds the value of one run to a figure.
-func (w *simulatedWide) record(name, unit string, value float64) {
-	for _, figure := range w.figures {
-		if figure.Name == name {
-			figure.Values = append(figure.Values, value)
-			return
-		}
+func (w *simulatedWide) record(name, unit string, value float64) *Figure {
+	i := slices.IndexFunc(w.figures, func(figure *Figure) bool { return figure.Name == name })
+	if i < 0 {
+		i, w.figures = len(w.figures), append(w.figures, &Figure{Name: name, Unit: unit})
 	}
-	w.figures = append(w.figures, &Figure{Name: name, Unit: unit, Values: []float64{value}})
+	w.figures[i].Values = append(w.figures[i].Values, value)
+	return w.figures[i]
+}
+
+// recordProcess records the CPU time of the leader or of srun, in total and for each node. It returns the second figure.
+func (w *simulatedWide) recordProcess(name string, seconds float64) *Figure {
+	w.together += seconds
+	w.record(name, "CPU s", seconds)
+	return w.record(name+"_per_node", "CPU ms", 1000*seconds/float64(w.Nodes))
 }
 
 // recordCPU records the CPU time of the controllers and of the simulation during action.
@@ -87,6 +115,10 @@ func (w *simulatedWide) recordCPU(ctx context.Context, name string, action func(
 		return err
 	}
 	controllers, _ := spent(before.cluster, after.cluster, isController)
+	leader, _ := spent(before.cluster, after.cluster, isLeader)
+	if perNode := w.recordProcess(name+"_cpu_leader", leader); w.fleet.isLight { // In a narrow job, the cost of any job dominates.
+		perNode.Target = leaderTargetMs
+	}
 	w.record(name+"_cpu_controllers", "CPU s", controllers)
 	w.record(name+"_cpu_simulation", "CPU s", after.agents.cpu-before.agents.cpu)
 	w.record(name+"_log_entries", "", float64(after.index-before.index))
@@ -104,7 +136,7 @@ func (w *simulatedWide) measureSrun(ctx context.Context, name string) error {
 		}
 		w.record("srun_last_exec", "s", launch.lastExec)
 		w.record("srun_exit", "s", launch.exit)
-		w.record("srun_cpu_srun", "CPU s", launch.srun)
+		w.recordProcess("srun_cpu_srun", launch.srun)
 		w.record("memory_of_srun", "MB", launch.srunMB)
 		return w.awaitCleanup(ctx, name)
 	})
@@ -122,11 +154,11 @@ func (w *simulatedWide) measureRestart(ctx context.Context, name string) error {
 		return err
 	}
 	// A simulated node runs no script, so this program calls the script's srun.
-	stopSrun, err := w.startStep(ctx, job)
+	srun, err := w.startStep(ctx, job)
 	if err != nil {
 		return err
 	}
-	defer stopSrun()
+	defer stopSrun(srun)
 	failed, err := w.lastNodeOf(ctx, job)
 	if err != nil {
 		return err
@@ -143,6 +175,8 @@ func (w *simulatedWide) measureRestart(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+	stopSrun(srun) // Its whole life counts, and so stands in for the srun of the next attempt, which nothing starts here.
+	w.recordProcess("restart_cpu_srun", (srun.ProcessState.UserTime() + srun.ProcessState.SystemTime()).Seconds())
 	if _, _, err := w.command(ctx, "scancel", job); err != nil {
 		return err
 	}
@@ -175,7 +209,7 @@ func (w *simulatedWide) awaitAttempt(ctx context.Context, number uint32) (lastSt
 }
 
 // startStep starts an srun in the first attempt of a job, and returns when its tasks run on all nodes.
-func (w *simulatedWide) startStep(ctx context.Context, job string, env ...string) (stop func(), err error) {
+func (w *simulatedWide) startStep(ctx context.Context, job string, env ...string) (*exec.Cmd, error) {
 	path, err := w.find("srun")
 	if err != nil {
 		return nil, err
@@ -185,15 +219,16 @@ func (w *simulatedWide) startStep(ctx context.Context, job string, env ...string
 	if err := srun.Start(); err != nil {
 		return nil, err
 	}
-	stop = func() {
-		_ = srun.Process.Kill() // It has usually ended with its step.
-		_ = srun.Wait()
-	}
 	if _, err := w.awaitTasks(ctx, time.Time{}); err != nil {
-		stop()
+		stopSrun(srun)
 		return nil, err
 	}
-	return stop, nil
+	return srun, nil
+}
+
+func stopSrun(srun *exec.Cmd) {
+	_ = srun.Process.Kill() // It has usually ended with its step.
+	_ = srun.Wait()
 }
 
 // awaitTasks waits until every node of a first attempt runs a task, the last of which has started after some time. It returns when.

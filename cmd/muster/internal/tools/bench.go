@@ -44,7 +44,9 @@ These take minutes and run only when named:
   steady       full load for --minutes; counts leader elections
   wide         one task on each of --nodes declared nodes (100 per process), started by srun and by a batch script on
                --batch-nodes nodes: time per stage, to the last exec and to all exit codes; start skew; CPU per component.
-               With --simulated: srun on --nodes simulated agents, and the restart of a --requeue job after a node fails
+               With --simulated: srun on --nodes simulated agents, and the restart of a --requeue job after a node fails:
+               CPU of the leader and of srun. Each agent has its own certificate, connection and port, and starts no process.
+               Above 1,024 nodes it has no standby connection and calls no witness
   plan         scheduler CPU time with 10,000 nodes of 8 GPUs and 10,000 pending jobs: a plain pass, a pass with 100
                backfill reservations, a pass after a job ends, and a pass over 1,000,000 jobs
   agents       --agents simulated agents, each with its own certificate, TLS connections and a job with --requeue: CPU per
