@@ -75,7 +75,9 @@ func (o stepOwner) Observe(state *supervisorv1.StepState) (isFinal bool) {
 	case supervisorv1.Phase_PHASE_ENDED, supervisorv1.Phase_PHASE_FAILED:
 		s.stages.Mark(steptrace.Ended)
 		return true
-	case supervisorv1.Phase_PHASE_ENDING, supervisorv1.Phase_PHASE_UNSPECIFIED:
+	case supervisorv1.Phase_PHASE_UNSPECIFIED:
+		a.announce() // It has opened further files.
+	case supervisorv1.Phase_PHASE_ENDING:
 	}
 	ends := outcome.ListEnds(state)
 	more := len(ends) > len(s.taskEnds)

@@ -102,11 +102,13 @@ func (a *Agent) prepareAndFollow(ctx, prepareCtx context.Context, s *step) {
 	a.follow(ctx, s, handle)
 }
 
-// giveUp ends a step whose supervisor did not become ready in time.
+// giveUp ends a step whose supervisor did not become ready in time. One that waits for the tasks' files is left to the leader, which
+// knows whether the file server is busy with the step's other nodes.
 func (a *Agent) giveUp(s *step) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if s.phase != reconcile.PhasePreparing || s.isEnding || a.handover.Superseded() {
+	opensFiles := s.observed != nil && s.observed.OpenedFiles != nil
+	if s.phase != reconcile.PhasePreparing || s.isEnding || opensFiles || a.handover.Superseded() {
 		return
 	}
 	a.abortPrepare(s, "the step's supervisor did not become ready in time; its log in "+s.dir+" says more")

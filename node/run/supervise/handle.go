@@ -81,9 +81,9 @@ func (s *supervisor) terminate(order *supervisorv1.Terminate) {
 	s.end(time.Duration(order.GetGraceMs())*time.Millisecond, line)
 }
 
-// answer answers a request, or keeps the answer while there is no phase to tell.
+// answer answers a request, or keeps the answer while there is neither a phase nor progress to tell.
 func (s *supervisor) answer(to *conn, id uint64, refusal string) {
-	if s.phase == supervisorv1.Phase_PHASE_UNSPECIFIED {
+	if s.phase == supervisorv1.Phase_PHASE_UNSPECIFIED && !s.opening.isSlow {
 		s.held = append(s.held, heldAnswer{to, id, refusal})
 		return
 	}

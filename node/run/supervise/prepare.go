@@ -112,7 +112,7 @@ type fault struct {
 }
 
 // prepare checks and opens everything as the user. It may block as long as the user's file systems do.
-func prepare(plan *supervisorv1.StepPlan, log *slog.Logger) (*prepared, *fault) {
+func prepare(plan *supervisorv1.StepPlan, progress *opening, log *slog.Logger) (*prepared, *fault) {
 	type outcome struct {
 		p *prepared
 		f *fault
@@ -122,7 +122,7 @@ func prepare(plan *supervisorv1.StepPlan, log *slog.Logger) (*prepared, *fault) 
 		// The thread takes the user's identity and ends with this goroutine because it is never unlocked.
 		runtime.LockOSThread()
 		p := new(prepared)
-		f := p.fill(plan)
+		f := p.fill(plan, progress)
 		if f != nil {
 			p.close()
 			p.groups.remove(log)
@@ -133,7 +133,7 @@ func prepare(plan *supervisorv1.StepPlan, log *slog.Logger) (*prepared, *fault) 
 	return o.p, o.f
 }
 
-func (p *prepared) fill(plan *supervisorv1.StepPlan) *fault {
+func (p *prepared) fill(plan *supervisorv1.StepPlan, progress *opening) *fault {
 	spools, err := p.openSpools(plan)
 	if err == nil {
 		p.groups, err = confine(plan)
@@ -146,7 +146,7 @@ func (p *prepared) fill(plan *supervisorv1.StepPlan) *fault {
 	}
 	p.tasks = make([]preparedTask, len(plan.GetTasks()))
 	p.workDir = plan.GetWorkDir()
-	if f := p.openFiles(plan, spools); f != nil {
+	if f := p.openFiles(plan, spools, progress); f != nil {
 		return f
 	}
 	if err := p.separate(plan); err != nil {
@@ -170,7 +170,9 @@ func (p *prepared) fill(plan *supervisorv1.StepPlan) *fault {
 }
 
 // openFiles opens the tasks' input and output, as the node sees them: they outlive the job.
-func (p *prepared) openFiles(plan *supervisorv1.StepPlan, spools map[string]int) *fault {
+func (p *prepared) openFiles(plan *supervisorv1.StepPlan, spools map[string]int, progress *opening) *fault {
+	progress.isActive.Store(true)
+	defer progress.isActive.Store(false)
 	files := make(map[string]int)
 	var err error
 	for i, t := range plan.GetTasks() {
@@ -187,9 +189,11 @@ func (p *prepared) openFiles(plan *supervisorv1.StepPlan, spools map[string]int)
 		if task.stdout, err = p.openOutput(files, spools, t.GetStdoutPath(), run.OutFile(t.GetRank()), t.GetAppend()); err != nil {
 			return openFault("standard output", t.GetStdoutPath(), err)
 		}
+		progress.files.Store(uint32(len(files)))
 		if task.stderr, err = p.openOutput(files, spools, t.GetStderrPath(), run.ErrFile(t.GetRank()), t.GetAppend()); err != nil {
 			return openFault("standard error", t.GetStderrPath(), err)
 		}
+		progress.files.Store(uint32(len(files)))
 		task.before, task.outBefore = p.began[task.stderr], p.began[task.stdout]
 	}
 	return nil

@@ -66,6 +66,7 @@ type supervisor struct {
 	containers []*container
 
 	phase    supervisorv1.Phase // 0 while preparing
+	opening  opening
 	ready    *prepared
 	sentence string
 	users    bool
@@ -134,7 +135,7 @@ func (s *supervisor) loop() error {
 	preparation := make(chan func(), 1)
 	if s.phase == supervisorv1.Phase_PHASE_UNSPECIFIED {
 		go func() {
-			p, f := prepare(s.plan, s.log)
+			p, f := prepare(s.plan, &s.opening, s.log)
 			preparation <- func() { s.prepared(p, f) }
 		}()
 	}
@@ -162,6 +163,8 @@ func (s *supervisor) loop() error {
 		case sig := <-ignored:
 			s.log.Info("ignoring a signal: signals to the supervisor do not stop the step", "signal", sig.String())
 		case act = <-preparation:
+		case <-s.opening.due(s.phase):
+			act = s.tellOpening
 		case act = <-s.asides:
 		case act = <-s.mpi.done():
 		case <-s.mpi.hearing():
@@ -590,7 +593,7 @@ func (s *supervisor) state() *supervisorv1.StepState {
 		StartBootNs: int64(s.started), InputOffset: s.input.taken, PmiPort: s.mpi.told(), PmiWidth: s.mpi.preparedWidth(),
 		Stuck: run.StuckProcesses(s.abandoned), EndBootNs: int64(s.finished), Warned: s.warned(), FirstFailure: s.first, Failure: legible(s.reason),
 		AlivePort: s.alive.told(), WitnessedBootNs: int64(s.witnessed), Suspended: s.suspension.since != 0, SuspendedNs: int64(s.suspension.before),
-		GraceSignalled: s.period.signalled,
+		GraceSignalled: s.period.signalled, OpenedFiles: s.opening.told(),
 	}
 	if !s.startedAt.IsZero() {
 		state.StartUnixNs = s.startedAt.UnixNano()
