@@ -2667,7 +2667,7 @@ type PackedPorts struct {
 
 func (x *PackedPorts) Reset() {
 	*x = PackedPorts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	mi := &file_muster_log_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2679,7 @@ func (x *PackedPorts) String() string {
 func (*PackedPorts) ProtoMessage() {}
 
 func (x *PackedPorts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	mi := &file_muster_log_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2692,7 @@ func (x *PackedPorts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedPorts.ProtoReflect.Descriptor instead.
 func (*PackedPorts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PackedPorts) GetNodes() uint32 {
@@ -2739,11 +2739,7 @@ type StartAttempt struct {
 
 func (x *StartAttempt) Reset() {
 	*x = StartAttempt{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[19]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[16]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2755,11 +2751,7 @@ func (x *StartAttempt) String() string {
 func (*StartAttempt) ProtoMessage() {}
 
 func (x *StartAttempt) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[19]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[16]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2772,11 +2764,7 @@ func (x *StartAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAttempt.ProtoReflect.Descriptor instead.
 func (*StartAttempt) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{16}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StartAttempt) GetJobId() uint32 {
@@ -2845,11 +2833,7 @@ type ResumeCheck struct {
 
 func (x *ResumeCheck) Reset() {
 	*x = ResumeCheck{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[20]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[17]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2861,11 +2845,7 @@ func (x *ResumeCheck) String() string {
 func (*ResumeCheck) ProtoMessage() {}
 
 func (x *ResumeCheck) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[20]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[17]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2878,11 +2858,7 @@ func (x *ResumeCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeCheck.ProtoReflect.Descriptor instead.
 func (*ResumeCheck) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{17}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ResumeCheck) GetPath() string {
@@ -2938,11 +2914,7 @@ type EndAttempt struct {
 
 func (x *EndAttempt) Reset() {
 	*x = EndAttempt{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[21]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[18]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2954,11 +2926,7 @@ func (x *EndAttempt) String() string {
 func (*EndAttempt) ProtoMessage() {}
 
 func (x *EndAttempt) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[21]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[18]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2971,11 +2939,7 @@ func (x *EndAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndAttempt.ProtoReflect.Descriptor instead.
 func (*EndAttempt) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{18}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EndAttempt) GetJobId() uint32 {
@@ -3053,11 +3017,7 @@ type CreateStep struct {
 
 func (x *CreateStep) Reset() {
 	*x = CreateStep{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[22]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[19]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3069,11 +3029,7 @@ func (x *CreateStep) String() string {
 func (*CreateStep) ProtoMessage() {}
 
 func (x *CreateStep) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[22]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[19]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3086,11 +3042,7 @@ func (x *CreateStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStep.ProtoReflect.Descriptor instead.
 func (*CreateStep) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreateStep) GetJobId() uint32 {
@@ -3147,11 +3099,7 @@ type StartStep struct {
 
 func (x *StartStep) Reset() {
 	*x = StartStep{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[23]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[20]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3163,11 +3111,7 @@ func (x *StartStep) String() string {
 func (*StartStep) ProtoMessage() {}
 
 func (x *StartStep) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[23]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[20]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3180,11 +3124,7 @@ func (x *StartStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartStep.ProtoReflect.Descriptor instead.
 func (*StartStep) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StartStep) GetJobId() uint32 {
@@ -3243,11 +3183,7 @@ type EndStep struct {
 
 func (x *EndStep) Reset() {
 	*x = EndStep{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[24]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[21]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,11 +3195,7 @@ func (x *EndStep) String() string {
 func (*EndStep) ProtoMessage() {}
 
 func (x *EndStep) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[24]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[21]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3276,11 +3208,7 @@ func (x *EndStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndStep.ProtoReflect.Descriptor instead.
 func (*EndStep) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *EndStep) GetJobId() uint32 {
@@ -3363,11 +3291,7 @@ type TaskReport struct {
 
 func (x *TaskReport) Reset() {
 	*x = TaskReport{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[25]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[22]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3379,11 +3303,7 @@ func (x *TaskReport) String() string {
 func (*TaskReport) ProtoMessage() {}
 
 func (x *TaskReport) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[25]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[22]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,11 +3316,7 @@ func (x *TaskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskReport.ProtoReflect.Descriptor instead.
 func (*TaskReport) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TaskReport) GetJournalId() uint64 {
@@ -3739,11 +3655,7 @@ type CheckpointSeen struct {
 
 func (x *CheckpointSeen) Reset() {
 	*x = CheckpointSeen{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[26]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[23]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3755,11 +3667,7 @@ func (x *CheckpointSeen) String() string {
 func (*CheckpointSeen) ProtoMessage() {}
 
 func (x *CheckpointSeen) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[26]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[23]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3772,11 +3680,7 @@ func (x *CheckpointSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointSeen.ProtoReflect.Descriptor instead.
 func (*CheckpointSeen) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CheckpointSeen) GetCheckpoint() *v1.Checkpoint {
@@ -3818,11 +3722,7 @@ type Hung struct {
 
 func (x *Hung) Reset() {
 	*x = Hung{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[24]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3834,11 +3734,7 @@ func (x *Hung) String() string {
 func (*Hung) ProtoMessage() {}
 
 func (x *Hung) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[24]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3851,11 +3747,7 @@ func (x *Hung) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hung.ProtoReflect.Descriptor instead.
 func (*Hung) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Hung) GetSilentS() uint32 {
@@ -3916,11 +3808,7 @@ type Progressed struct {
 
 func (x *Progressed) Reset() {
 	*x = Progressed{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[25]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3932,11 +3820,7 @@ func (x *Progressed) String() string {
 func (*Progressed) ProtoMessage() {}
 
 func (x *Progressed) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[25]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3949,11 +3833,7 @@ func (x *Progressed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progressed.ProtoReflect.Descriptor instead.
 func (*Progressed) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Progressed) GetStep() uint64 {
@@ -4065,11 +3945,7 @@ type StepEnded struct {
 
 func (x *StepEnded) Reset() {
 	*x = StepEnded{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[26]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4081,11 +3957,7 @@ func (x *StepEnded) String() string {
 func (*StepEnded) ProtoMessage() {}
 
 func (x *StepEnded) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[26]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4098,11 +3970,7 @@ func (x *StepEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepEnded.ProtoReflect.Descriptor instead.
 func (*StepEnded) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StepEnded) GetStepId() uint32 {
@@ -4221,11 +4089,7 @@ type AttemptReaped struct {
 
 func (x *AttemptReaped) Reset() {
 	*x = AttemptReaped{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4237,11 +4101,7 @@ func (x *AttemptReaped) String() string {
 func (*AttemptReaped) ProtoMessage() {}
 
 func (x *AttemptReaped) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4254,11 +4114,7 @@ func (x *AttemptReaped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptReaped.ProtoReflect.Descriptor instead.
 func (*AttemptReaped) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AttemptReaped) GetGpuUsage() *v1.GpuUsage {
@@ -4293,11 +4149,7 @@ type HangInspected struct {
 
 func (x *HangInspected) Reset() {
 	*x = HangInspected{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4309,11 +4161,7 @@ func (x *HangInspected) String() string {
 func (*HangInspected) ProtoMessage() {}
 
 func (x *HangInspected) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4326,11 +4174,7 @@ func (x *HangInspected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangInspected.ProtoReflect.Descriptor instead.
 func (*HangInspected) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HangInspected) GetNumber() uint32 {
@@ -4402,11 +4246,7 @@ type ReviewRepair struct {
 
 func (x *ReviewRepair) Reset() {
 	*x = ReviewRepair{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4418,11 +4258,7 @@ func (x *ReviewRepair) String() string {
 func (*ReviewRepair) ProtoMessage() {}
 
 func (x *ReviewRepair) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4435,11 +4271,7 @@ func (x *ReviewRepair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRepair.ProtoReflect.Descriptor instead.
 func (*ReviewRepair) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReviewRepair) GetNode() uint32 {
@@ -4473,11 +4305,7 @@ type PrepareFailed struct {
 
 func (x *PrepareFailed) Reset() {
 	*x = PrepareFailed{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4489,11 +4317,7 @@ func (x *PrepareFailed) String() string {
 func (*PrepareFailed) ProtoMessage() {}
 
 func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4506,11 +4330,7 @@ func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFailed.ProtoReflect.Descriptor instead.
 func (*PrepareFailed) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PrepareFailed) GetStepId() uint32 {
@@ -4558,11 +4378,7 @@ type ReportTasks struct {
 
 func (x *ReportTasks) Reset() {
 	*x = ReportTasks{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4574,11 +4390,7 @@ func (x *ReportTasks) String() string {
 func (*ReportTasks) ProtoMessage() {}
 
 func (x *ReportTasks) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4591,11 +4403,7 @@ func (x *ReportTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasks.ProtoReflect.Descriptor instead.
 func (*ReportTasks) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReportTasks) GetNode() uint32 {
@@ -4647,11 +4455,7 @@ type ReportHealth struct {
 
 func (x *ReportHealth) Reset() {
 	*x = ReportHealth{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4663,11 +4467,7 @@ func (x *ReportHealth) String() string {
 func (*ReportHealth) ProtoMessage() {}
 
 func (x *ReportHealth) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4680,11 +4480,7 @@ func (x *ReportHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHealth.ProtoReflect.Descriptor instead.
 func (*ReportHealth) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReportHealth) GetNode() uint32 {
@@ -4752,11 +4548,7 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4768,11 +4560,7 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4785,11 +4573,7 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *JoinNode) GetSpec() *v1.NodeSpec {
@@ -4858,11 +4642,7 @@ type LoseNode struct {
 
 func (x *LoseNode) Reset() {
 	*x = LoseNode{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4874,11 +4654,7 @@ func (x *LoseNode) String() string {
 func (*LoseNode) ProtoMessage() {}
 
 func (x *LoseNode) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4891,11 +4667,7 @@ func (x *LoseNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseNode.ProtoReflect.Descriptor instead.
 func (*LoseNode) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LoseNode) GetNode() uint32 {
@@ -4946,11 +4718,7 @@ type FenceNode struct {
 
 func (x *FenceNode) Reset() {
 	*x = FenceNode{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4962,11 +4730,7 @@ func (x *FenceNode) String() string {
 func (*FenceNode) ProtoMessage() {}
 
 func (x *FenceNode) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4979,11 +4743,7 @@ func (x *FenceNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceNode.ProtoReflect.Descriptor instead.
 func (*FenceNode) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FenceNode) GetNode() uint32 {
@@ -5036,11 +4796,7 @@ type SuspectNode struct {
 
 func (x *SuspectNode) Reset() {
 	*x = SuspectNode{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5052,11 +4808,7 @@ func (x *SuspectNode) String() string {
 func (*SuspectNode) ProtoMessage() {}
 
 func (x *SuspectNode) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5069,11 +4821,7 @@ func (x *SuspectNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SuspectNode.ProtoReflect.Descriptor instead.
 func (*SuspectNode) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SuspectNode) GetNode() uint32 {
@@ -5108,11 +4856,7 @@ type AssignWitnesses struct {
 
 func (x *AssignWitnesses) Reset() {
 	*x = AssignWitnesses{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5124,11 +4868,7 @@ func (x *AssignWitnesses) String() string {
 func (*AssignWitnesses) ProtoMessage() {}
 
 func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5141,11 +4881,7 @@ func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignWitnesses.ProtoReflect.Descriptor instead.
 func (*AssignWitnesses) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AssignWitnesses) GetChanges() []*WitnessChange {
@@ -5170,11 +4906,7 @@ type WitnessChange struct {
 
 func (x *WitnessChange) Reset() {
 	*x = WitnessChange{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5186,11 +4918,7 @@ func (x *WitnessChange) String() string {
 func (*WitnessChange) ProtoMessage() {}
 
 func (x *WitnessChange) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5203,11 +4931,7 @@ func (x *WitnessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WitnessChange.ProtoReflect.Descriptor instead.
 func (*WitnessChange) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *WitnessChange) GetNode() uint32 {
@@ -5244,11 +4968,7 @@ type Outage struct {
 
 func (x *Outage) Reset() {
 	*x = Outage{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5260,11 +4980,7 @@ func (x *Outage) String() string {
 func (*Outage) ProtoMessage() {}
 
 func (x *Outage) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5277,11 +4993,7 @@ func (x *Outage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outage.ProtoReflect.Descriptor instead.
 func (*Outage) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Outage) GetStartTime() *timestamppb.Timestamp {
@@ -5311,11 +5023,7 @@ type CommitCheckpoint struct {
 
 func (x *CommitCheckpoint) Reset() {
 	*x = CommitCheckpoint{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5327,11 +5035,7 @@ func (x *CommitCheckpoint) String() string {
 func (*CommitCheckpoint) ProtoMessage() {}
 
 func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5344,11 +5048,7 @@ func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpoint.ProtoReflect.Descriptor instead.
 func (*CommitCheckpoint) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CommitCheckpoint) GetCheckpoint() *v1.Checkpoint {
@@ -5376,11 +5076,7 @@ type UpdateCheckpoint struct {
 
 func (x *UpdateCheckpoint) Reset() {
 	*x = UpdateCheckpoint{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5392,11 +5088,7 @@ func (x *UpdateCheckpoint) String() string {
 func (*UpdateCheckpoint) ProtoMessage() {}
 
 func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5409,11 +5101,7 @@ func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpoint.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpoint) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UpdateCheckpoint) GetRequest() *v1.UpdateCheckpointRequest {
@@ -5436,11 +5124,7 @@ type ReleaseNodes struct {
 
 func (x *ReleaseNodes) Reset() {
 	*x = ReleaseNodes{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5452,11 +5136,7 @@ func (x *ReleaseNodes) String() string {
 func (*ReleaseNodes) ProtoMessage() {}
 
 func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5469,11 +5149,7 @@ func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseNodes.ProtoReflect.Descriptor instead.
 func (*ReleaseNodes) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReleaseNodes) GetJobId() uint32 {
@@ -5515,11 +5191,7 @@ type NoticeAttempt struct {
 
 func (x *NoticeAttempt) Reset() {
 	*x = NoticeAttempt{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5531,11 +5203,7 @@ func (x *NoticeAttempt) String() string {
 func (*NoticeAttempt) ProtoMessage() {}
 
 func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5548,11 +5216,7 @@ func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeAttempt.ProtoReflect.Descriptor instead.
 func (*NoticeAttempt) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *NoticeAttempt) GetJobId() uint32 {
@@ -5622,11 +5286,7 @@ type UpdateNodes struct {
 
 func (x *UpdateNodes) Reset() {
 	*x = UpdateNodes{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5638,11 +5298,7 @@ func (x *UpdateNodes) String() string {
 func (*UpdateNodes) ProtoMessage() {}
 
 func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5655,11 +5311,7 @@ func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodes.ProtoReflect.Descriptor instead.
 func (*UpdateNodes) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *UpdateNodes) GetRequest() *v1.UpdateNodesRequest {
@@ -5688,11 +5340,7 @@ type AdministerNodes struct {
 
 func (x *AdministerNodes) Reset() {
 	*x = AdministerNodes{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5704,11 +5352,7 @@ func (x *AdministerNodes) String() string {
 func (*AdministerNodes) ProtoMessage() {}
 
 func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5721,11 +5365,7 @@ func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdministerNodes.ProtoReflect.Descriptor instead.
 func (*AdministerNodes) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AdministerNodes) GetRequest() isAdministerNodes_Request {
@@ -5838,11 +5478,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5854,11 +5490,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5871,11 +5503,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Configure) GetConfiguration() *v1.Configuration {
@@ -5924,11 +5552,7 @@ type PutBlob struct {
 
 func (x *PutBlob) Reset() {
 	*x = PutBlob{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5940,11 +5564,7 @@ func (x *PutBlob) String() string {
 func (*PutBlob) ProtoMessage() {}
 
 func (x *PutBlob) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5957,11 +5577,7 @@ func (x *PutBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlob.ProtoReflect.Descriptor instead.
 func (*PutBlob) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *PutBlob) GetPiece() *v1.PutBlobRequest {
@@ -5984,11 +5600,7 @@ type AnnounceMember struct {
 
 func (x *AnnounceMember) Reset() {
 	*x = AnnounceMember{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6000,11 +5612,7 @@ func (x *AnnounceMember) String() string {
 func (*AnnounceMember) ProtoMessage() {}
 
 func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6017,11 +5625,7 @@ func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceMember.ProtoReflect.Descriptor instead.
 func (*AnnounceMember) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AnnounceMember) GetMember() *v1.Member {
@@ -6049,11 +5653,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6065,11 +5665,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6082,11 +5678,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -6111,11 +5703,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6127,11 +5715,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6144,11 +5728,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Tick) GetMarkDigest() bool {
@@ -6185,11 +5765,7 @@ type ExplainJobs struct {
 
 func (x *ExplainJobs) Reset() {
 	*x = ExplainJobs{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6201,11 +5777,7 @@ func (x *ExplainJobs) String() string {
 func (*ExplainJobs) ProtoMessage() {}
 
 func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6218,11 +5790,7 @@ func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainJobs.ProtoReflect.Descriptor instead.
 func (*ExplainJobs) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ExplainJobs) GetReasons() []*JobReason {
@@ -6256,11 +5824,7 @@ type StepProgress struct {
 
 func (x *StepProgress) Reset() {
 	*x = StepProgress{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6272,11 +5836,7 @@ func (x *StepProgress) String() string {
 func (*StepProgress) ProtoMessage() {}
 
 func (x *StepProgress) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6289,11 +5849,7 @@ func (x *StepProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepProgress.ProtoReflect.Descriptor instead.
 func (*StepProgress) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *StepProgress) GetJobId() uint32 {
@@ -6341,11 +5897,7 @@ type JobReason struct {
 
 func (x *JobReason) Reset() {
 	*x = JobReason{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6357,11 +5909,7 @@ func (x *JobReason) String() string {
 func (*JobReason) ProtoMessage() {}
 
 func (x *JobReason) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6374,11 +5922,7 @@ func (x *JobReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReason.ProtoReflect.Descriptor instead.
 func (*JobReason) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *JobReason) GetJobId() uint32 {
@@ -6424,11 +5968,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6440,11 +5980,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6457,11 +5993,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Prune) GetJobIds() []uint32 {
@@ -6496,11 +6028,7 @@ type ChangeAccounts struct {
 
 func (x *ChangeAccounts) Reset() {
 	*x = ChangeAccounts{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6512,11 +6040,7 @@ func (x *ChangeAccounts) String() string {
 func (*ChangeAccounts) ProtoMessage() {}
 
 func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6529,11 +6053,7 @@ func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccounts.ProtoReflect.Descriptor instead.
 func (*ChangeAccounts) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ChangeAccounts) GetRequest() *v1.ChangeAccountsRequest {
@@ -6558,11 +6078,7 @@ type ChangeReservation struct {
 
 func (x *ChangeReservation) Reset() {
 	*x = ChangeReservation{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6574,11 +6090,7 @@ func (x *ChangeReservation) String() string {
 func (*ChangeReservation) ProtoMessage() {}
 
 func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6591,11 +6103,7 @@ func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservation.ProtoReflect.Descriptor instead.
 func (*ChangeReservation) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ChangeReservation) GetRequest() *v1.ChangeReservationRequest {
@@ -6632,11 +6140,7 @@ type UserGroups struct {
 
 func (x *UserGroups) Reset() {
 	*x = UserGroups{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6648,11 +6152,7 @@ func (x *UserGroups) String() string {
 func (*UserGroups) ProtoMessage() {}
 
 func (x *UserGroups) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6665,11 +6165,7 @@ func (x *UserGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserGroups.ProtoReflect.Descriptor instead.
 func (*UserGroups) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *UserGroups) GetUser() string {
@@ -6703,11 +6199,7 @@ type PublishOutputs struct {
 
 func (x *PublishOutputs) Reset() {
 	*x = PublishOutputs{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6719,11 +6211,7 @@ func (x *PublishOutputs) String() string {
 func (*PublishOutputs) ProtoMessage() {}
 
 func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6736,11 +6224,7 @@ func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputs.ProtoReflect.Descriptor instead.
 func (*PublishOutputs) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PublishOutputs) GetJobId() uint32 {
@@ -6787,11 +6271,7 @@ type ChangeJoinToken struct {
 
 func (x *ChangeJoinToken) Reset() {
 	*x = ChangeJoinToken{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6803,11 +6283,7 @@ func (x *ChangeJoinToken) String() string {
 func (*ChangeJoinToken) ProtoMessage() {}
 
 func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6820,11 +6296,7 @@ func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJoinToken.ProtoReflect.Descriptor instead.
 func (*ChangeJoinToken) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ChangeJoinToken) GetChange() isChangeJoinToken_Change {
@@ -6883,11 +6355,7 @@ type RegisterHost struct {
 
 func (x *RegisterHost) Reset() {
 	*x = RegisterHost{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6899,11 +6367,7 @@ func (x *RegisterHost) String() string {
 func (*RegisterHost) ProtoMessage() {}
 
 func (x *RegisterHost) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6916,11 +6380,7 @@ func (x *RegisterHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterHost.ProtoReflect.Descriptor instead.
 func (*RegisterHost) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RegisterHost) GetHost() *v1.Host {
@@ -6948,11 +6408,7 @@ type ChangeHosts struct {
 
 func (x *ChangeHosts) Reset() {
 	*x = ChangeHosts{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6964,11 +6420,7 @@ func (x *ChangeHosts) String() string {
 func (*ChangeHosts) ProtoMessage() {}
 
 func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6981,11 +6433,7 @@ func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeHosts.ProtoReflect.Descriptor instead.
 func (*ChangeHosts) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ChangeHosts) GetRequest() *v1.ChangeHostsRequest {
@@ -7043,11 +6491,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7059,11 +6503,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7076,11 +6516,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Entry) GetKey() string {
@@ -7608,11 +7044,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7624,11 +7056,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7641,11 +7069,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -7706,11 +7130,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7722,11 +7142,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7739,11 +7155,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *BlobRecord) GetSha256() string {
@@ -7808,11 +7220,7 @@ type FormerLease struct {
 
 func (x *FormerLease) Reset() {
 	*x = FormerLease{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7824,11 +7232,7 @@ func (x *FormerLease) String() string {
 func (*FormerLease) ProtoMessage() {}
 
 func (x *FormerLease) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7841,11 +7245,7 @@ func (x *FormerLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerLease.ProtoReflect.Descriptor instead.
 func (*FormerLease) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FormerLease) GetDeadlineMs() uint64 {
@@ -7901,11 +7301,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[69]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7917,11 +7313,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[69]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7934,11 +7326,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Cluster) GetClusterId() string {
@@ -8073,11 +7461,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[70]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8089,11 +7473,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[70]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8106,11 +7486,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Record) GetItem() isRecord_Item {
@@ -8348,11 +7724,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[71]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8364,11 +7736,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[71]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8381,11 +7749,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Ledger) GetJobId() uint32 {
@@ -8424,11 +7788,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[72]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[69]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8440,11 +7800,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[72]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[69]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8457,11 +7813,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{72}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Tombstone) GetKind() string {
@@ -8502,11 +7854,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[73]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[70]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8518,11 +7866,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[73]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[70]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8535,11 +7879,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{73}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -8581,11 +7921,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[74]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[71]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8597,11 +7933,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[74]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[71]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8614,11 +7946,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{74}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -8643,11 +7971,7 @@ type ReviewRun struct {
 
 func (x *ReviewRun) Reset() {
 	*x = ReviewRun{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[75]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[72]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8659,11 +7983,7 @@ func (x *ReviewRun) String() string {
 func (*ReviewRun) ProtoMessage() {}
 
 func (x *ReviewRun) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[75]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[72]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8676,11 +7996,7 @@ func (x *ReviewRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRun.ProtoReflect.Descriptor instead.
 func (*ReviewRun) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{75}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{72}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ReviewRun) GetJobId() uint32 {
@@ -8719,11 +8035,7 @@ type ReviewAttempt struct {
 
 func (x *ReviewAttempt) Reset() {
 	*x = ReviewAttempt{}
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[76]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[73]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8735,11 +8047,7 @@ func (x *ReviewAttempt) String() string {
 func (*ReviewAttempt) ProtoMessage() {}
 
 func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
-<<<<<<< HEAD
-	mi := &file_muster_log_v1_log_proto_msgTypes[76]
-=======
-	mi := &file_muster_log_v1_log_proto_msgTypes[73]
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	mi := &file_muster_log_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8752,11 +8060,7 @@ func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewAttempt.ProtoReflect.Descriptor instead.
 func (*ReviewAttempt) Descriptor() ([]byte, []int) {
-<<<<<<< HEAD
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{76}
-=======
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{73}
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ReviewAttempt) GetJobId() uint32 {
@@ -8983,12 +8287,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"UpdateJobs\x129\n" +
 	"\arequest\x18\x01 \x01(\v2\x1f.muster.api.v1.UpdateJobRequestR\arequest\x122\n" +
-<<<<<<< HEAD
 	"\bhook_saw\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\ahookSaw\x123\n" +
-	"\bbookmark\x18\x03 \x01(\v2\x17.muster.log.v1.BookmarkR\bbookmark\"\xbe\x03\n" +
-=======
-	"\bhook_saw\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\ahookSaw\"\xe2\x03\n" +
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	"\bbookmark\x18\x03 \x01(\v2\x17.muster.log.v1.BookmarkR\bbookmark\"\xe2\x03\n" +
 	"\x05Place\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12)\n" +
@@ -9445,11 +8745,7 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-<<<<<<< HEAD
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
-=======
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -9457,7 +8753,6 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*ReplaceNodes)(nil),                // 3: muster.log.v1.ReplaceNodes
 	(*ChangeSpares)(nil),                // 4: muster.log.v1.ChangeSpares
 	(*Result)(nil),                      // 5: muster.log.v1.Result
-<<<<<<< HEAD
 	(*Remainder)(nil),                   // 6: muster.log.v1.Remainder
 	(*Bookmark)(nil),                    // 7: muster.log.v1.Bookmark
 	(*ResolveDependencies)(nil),         // 8: muster.log.v1.ResolveDependencies
@@ -9471,863 +8766,434 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*CancelJobs)(nil),                  // 16: muster.log.v1.CancelJobs
 	(*UpdateJobs)(nil),                  // 17: muster.log.v1.UpdateJobs
 	(*Place)(nil),                       // 18: muster.log.v1.Place
-	(*StartAttempt)(nil),                // 19: muster.log.v1.StartAttempt
-	(*ResumeCheck)(nil),                 // 20: muster.log.v1.ResumeCheck
-	(*EndAttempt)(nil),                  // 21: muster.log.v1.EndAttempt
-	(*CreateStep)(nil),                  // 22: muster.log.v1.CreateStep
-	(*StartStep)(nil),                   // 23: muster.log.v1.StartStep
-	(*EndStep)(nil),                     // 24: muster.log.v1.EndStep
-	(*TaskReport)(nil),                  // 25: muster.log.v1.TaskReport
-	(*CheckpointSeen)(nil),              // 26: muster.log.v1.CheckpointSeen
-	(*Hung)(nil),                        // 27: muster.log.v1.Hung
-	(*Progressed)(nil),                  // 28: muster.log.v1.Progressed
-	(*StepEnded)(nil),                   // 29: muster.log.v1.StepEnded
-	(*AttemptReaped)(nil),               // 30: muster.log.v1.AttemptReaped
-	(*HangInspected)(nil),               // 31: muster.log.v1.HangInspected
-	(*ReviewRepair)(nil),                // 32: muster.log.v1.ReviewRepair
-	(*PrepareFailed)(nil),               // 33: muster.log.v1.PrepareFailed
-	(*ReportTasks)(nil),                 // 34: muster.log.v1.ReportTasks
-	(*ReportHealth)(nil),                // 35: muster.log.v1.ReportHealth
-	(*JoinNode)(nil),                    // 36: muster.log.v1.JoinNode
-	(*LoseNode)(nil),                    // 37: muster.log.v1.LoseNode
-	(*FenceNode)(nil),                   // 38: muster.log.v1.FenceNode
-	(*SuspectNode)(nil),                 // 39: muster.log.v1.SuspectNode
-	(*AssignWitnesses)(nil),             // 40: muster.log.v1.AssignWitnesses
-	(*WitnessChange)(nil),               // 41: muster.log.v1.WitnessChange
-	(*Outage)(nil),                      // 42: muster.log.v1.Outage
-	(*CommitCheckpoint)(nil),            // 43: muster.log.v1.CommitCheckpoint
-	(*UpdateCheckpoint)(nil),            // 44: muster.log.v1.UpdateCheckpoint
-	(*ReleaseNodes)(nil),                // 45: muster.log.v1.ReleaseNodes
-	(*NoticeAttempt)(nil),               // 46: muster.log.v1.NoticeAttempt
-	(*UpdateNodes)(nil),                 // 47: muster.log.v1.UpdateNodes
-	(*AdministerNodes)(nil),             // 48: muster.log.v1.AdministerNodes
-	(*Configure)(nil),                   // 49: muster.log.v1.Configure
-	(*PutBlob)(nil),                     // 50: muster.log.v1.PutBlob
-	(*AnnounceMember)(nil),              // 51: muster.log.v1.AnnounceMember
-	(*RaiseLevel)(nil),                  // 52: muster.log.v1.RaiseLevel
-	(*Tick)(nil),                        // 53: muster.log.v1.Tick
-	(*ExplainJobs)(nil),                 // 54: muster.log.v1.ExplainJobs
-	(*StepProgress)(nil),                // 55: muster.log.v1.StepProgress
-	(*JobReason)(nil),                   // 56: muster.log.v1.JobReason
-	(*Prune)(nil),                       // 57: muster.log.v1.Prune
-	(*ChangeAccounts)(nil),              // 58: muster.log.v1.ChangeAccounts
-	(*ChangeReservation)(nil),           // 59: muster.log.v1.ChangeReservation
-	(*UserGroups)(nil),                  // 60: muster.log.v1.UserGroups
-	(*PublishOutputs)(nil),              // 61: muster.log.v1.PublishOutputs
-	(*ChangeJoinToken)(nil),             // 62: muster.log.v1.ChangeJoinToken
-	(*RegisterHost)(nil),                // 63: muster.log.v1.RegisterHost
-	(*ChangeHosts)(nil),                 // 64: muster.log.v1.ChangeHosts
-	(*Entry)(nil),                       // 65: muster.log.v1.Entry
-	(*RequestRecord)(nil),               // 66: muster.log.v1.RequestRecord
-	(*BlobRecord)(nil),                  // 67: muster.log.v1.BlobRecord
-	(*FormerLease)(nil),                 // 68: muster.log.v1.FormerLease
-	(*Cluster)(nil),                     // 69: muster.log.v1.Cluster
-	(*Record)(nil),                      // 70: muster.log.v1.Record
-	(*Ledger)(nil),                      // 71: muster.log.v1.Ledger
-	(*Tombstone)(nil),                   // 72: muster.log.v1.Tombstone
-	(*SnapshotHeader)(nil),              // 73: muster.log.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),             // 74: muster.log.v1.SnapshotTrailer
-	(*ReviewRun)(nil),                   // 75: muster.log.v1.ReviewRun
-	(*ReviewAttempt)(nil),               // 76: muster.log.v1.ReviewAttempt
-	(*timestamppb.Timestamp)(nil),       // 77: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 78: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 79: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 80: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 81: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 82: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 83: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 84: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 85: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 86: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 87: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 88: muster.log.v1.AcknowledgeWebhook
-	(*AnnounceAttention)(nil),           // 89: muster.log.v1.AnnounceAttention
-	(*RecordAudit)(nil),                 // 90: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 91: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 92: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 93: muster.api.v1.Fence
-	(*v1.Straggler)(nil),                // 94: muster.api.v1.Straggler
-	(*v1.Placement)(nil),                // 95: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 96: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 97: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 98: muster.api.v1.SubmitResult
-	(*v1.ArrayElements)(nil),            // 99: muster.api.v1.ArrayElements
-	(*v1.Configuration)(nil),            // 100: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 101: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 102: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 103: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 104: muster.log.v1.SubmissionKey
-	(*v1.UpdateJobRequest)(nil),         // 105: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 106: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 107: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 108: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 109: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 110: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 111: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 112: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 113: muster.api.v1.InfrastructureFault
-	(*v1.BadOutput)(nil),                // 114: muster.api.v1.BadOutput
-	(*v1.PairAnswer)(nil),               // 115: muster.api.v1.PairAnswer
-	(*v1.AttemptWarning)(nil),           // 116: muster.api.v1.AttemptWarning
-	(*v1.Finding)(nil),                  // 117: muster.api.v1.Finding
-	(*v1.TrainingEnd)(nil),              // 118: muster.api.v1.TrainingEnd
-	(*v1.LossRange)(nil),                // 119: muster.api.v1.LossRange
-	(*v1.Checkpoint)(nil),               // 120: muster.api.v1.Checkpoint
-	(*v1.FiniteLoss)(nil),               // 121: muster.api.v1.FiniteLoss
-	(*v1.TaskExit)(nil),                 // 122: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 123: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 124: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 125: muster.api.v1.StorageFault
-	(*v1.ProgramError)(nil),             // 126: muster.api.v1.ProgramError
-	(v1.NoticeSight)(0),                 // 127: muster.api.v1.NoticeSight
-	(*v1.GpuUsage)(nil),                 // 128: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 129: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 130: muster.api.v1.Stack
-	(*v1.CollectiveLag)(nil),            // 131: muster.api.v1.CollectiveLag
-	(*v1.WorkSigns)(nil),                // 132: muster.api.v1.WorkSigns
-	(*v1.RepairResult)(nil),             // 133: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 134: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 135: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 136: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 137: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 138: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 139: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 140: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 141: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 142: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 143: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 144: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 145: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 146: muster.api.v1.ChangeAccountsRequest
-	(*v1.FollowedFile)(nil),             // 147: muster.api.v1.FollowedFile
-	(*v1.PutBlobRequest)(nil),           // 148: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 149: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 150: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 151: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 152: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 153: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 154: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 155: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 156: muster.api.v1.Account
-	(*v1.User)(nil),                     // 157: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 158: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 159: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 160: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 161: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 162: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 163: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 164: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 165: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 166: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 167: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 168: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 169: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 170: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 171: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 172: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 173: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 174: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 175: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 176: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 177: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 178: muster.api.v1.PoolStatus
-	(*MachineRecord)(nil),               // 179: muster.log.v1.MachineRecord
-	(*v1.ReservationUsage)(nil),         // 180: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 181: muster.api.v1.Incident
-	(*v1.NodeEvent)(nil),                // 182: muster.api.v1.NodeEvent
-	(*v1.Job)(nil),                      // 183: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 184: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 185: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 186: muster.api.v1.Node
+	(*PackedPorts)(nil),                 // 19: muster.log.v1.PackedPorts
+	(*StartAttempt)(nil),                // 20: muster.log.v1.StartAttempt
+	(*ResumeCheck)(nil),                 // 21: muster.log.v1.ResumeCheck
+	(*EndAttempt)(nil),                  // 22: muster.log.v1.EndAttempt
+	(*CreateStep)(nil),                  // 23: muster.log.v1.CreateStep
+	(*StartStep)(nil),                   // 24: muster.log.v1.StartStep
+	(*EndStep)(nil),                     // 25: muster.log.v1.EndStep
+	(*TaskReport)(nil),                  // 26: muster.log.v1.TaskReport
+	(*CheckpointSeen)(nil),              // 27: muster.log.v1.CheckpointSeen
+	(*Hung)(nil),                        // 28: muster.log.v1.Hung
+	(*Progressed)(nil),                  // 29: muster.log.v1.Progressed
+	(*StepEnded)(nil),                   // 30: muster.log.v1.StepEnded
+	(*AttemptReaped)(nil),               // 31: muster.log.v1.AttemptReaped
+	(*HangInspected)(nil),               // 32: muster.log.v1.HangInspected
+	(*ReviewRepair)(nil),                // 33: muster.log.v1.ReviewRepair
+	(*PrepareFailed)(nil),               // 34: muster.log.v1.PrepareFailed
+	(*ReportTasks)(nil),                 // 35: muster.log.v1.ReportTasks
+	(*ReportHealth)(nil),                // 36: muster.log.v1.ReportHealth
+	(*JoinNode)(nil),                    // 37: muster.log.v1.JoinNode
+	(*LoseNode)(nil),                    // 38: muster.log.v1.LoseNode
+	(*FenceNode)(nil),                   // 39: muster.log.v1.FenceNode
+	(*SuspectNode)(nil),                 // 40: muster.log.v1.SuspectNode
+	(*AssignWitnesses)(nil),             // 41: muster.log.v1.AssignWitnesses
+	(*WitnessChange)(nil),               // 42: muster.log.v1.WitnessChange
+	(*Outage)(nil),                      // 43: muster.log.v1.Outage
+	(*CommitCheckpoint)(nil),            // 44: muster.log.v1.CommitCheckpoint
+	(*UpdateCheckpoint)(nil),            // 45: muster.log.v1.UpdateCheckpoint
+	(*ReleaseNodes)(nil),                // 46: muster.log.v1.ReleaseNodes
+	(*NoticeAttempt)(nil),               // 47: muster.log.v1.NoticeAttempt
+	(*UpdateNodes)(nil),                 // 48: muster.log.v1.UpdateNodes
+	(*AdministerNodes)(nil),             // 49: muster.log.v1.AdministerNodes
+	(*Configure)(nil),                   // 50: muster.log.v1.Configure
+	(*PutBlob)(nil),                     // 51: muster.log.v1.PutBlob
+	(*AnnounceMember)(nil),              // 52: muster.log.v1.AnnounceMember
+	(*RaiseLevel)(nil),                  // 53: muster.log.v1.RaiseLevel
+	(*Tick)(nil),                        // 54: muster.log.v1.Tick
+	(*ExplainJobs)(nil),                 // 55: muster.log.v1.ExplainJobs
+	(*StepProgress)(nil),                // 56: muster.log.v1.StepProgress
+	(*JobReason)(nil),                   // 57: muster.log.v1.JobReason
+	(*Prune)(nil),                       // 58: muster.log.v1.Prune
+	(*ChangeAccounts)(nil),              // 59: muster.log.v1.ChangeAccounts
+	(*ChangeReservation)(nil),           // 60: muster.log.v1.ChangeReservation
+	(*UserGroups)(nil),                  // 61: muster.log.v1.UserGroups
+	(*PublishOutputs)(nil),              // 62: muster.log.v1.PublishOutputs
+	(*ChangeJoinToken)(nil),             // 63: muster.log.v1.ChangeJoinToken
+	(*RegisterHost)(nil),                // 64: muster.log.v1.RegisterHost
+	(*ChangeHosts)(nil),                 // 65: muster.log.v1.ChangeHosts
+	(*Entry)(nil),                       // 66: muster.log.v1.Entry
+	(*RequestRecord)(nil),               // 67: muster.log.v1.RequestRecord
+	(*BlobRecord)(nil),                  // 68: muster.log.v1.BlobRecord
+	(*FormerLease)(nil),                 // 69: muster.log.v1.FormerLease
+	(*Cluster)(nil),                     // 70: muster.log.v1.Cluster
+	(*Record)(nil),                      // 71: muster.log.v1.Record
+	(*Ledger)(nil),                      // 72: muster.log.v1.Ledger
+	(*Tombstone)(nil),                   // 73: muster.log.v1.Tombstone
+	(*SnapshotHeader)(nil),              // 74: muster.log.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),             // 75: muster.log.v1.SnapshotTrailer
+	(*ReviewRun)(nil),                   // 76: muster.log.v1.ReviewRun
+	(*ReviewAttempt)(nil),               // 77: muster.log.v1.ReviewAttempt
+	(*timestamppb.Timestamp)(nil),       // 78: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 79: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 80: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 81: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 82: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 83: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 84: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 85: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 86: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 87: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 88: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 89: muster.log.v1.AcknowledgeWebhook
+	(*AnnounceAttention)(nil),           // 90: muster.log.v1.AnnounceAttention
+	(*RecordAudit)(nil),                 // 91: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 92: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 93: muster.log.v1.ChangePower
+	(*v1.Fence)(nil),                    // 94: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 95: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 96: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 97: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 98: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 99: muster.api.v1.SubmitResult
+	(*v1.ArrayElements)(nil),            // 100: muster.api.v1.ArrayElements
+	(*v1.Configuration)(nil),            // 101: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 102: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 103: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 104: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 105: muster.log.v1.SubmissionKey
+	(*v1.UpdateJobRequest)(nil),         // 106: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 107: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 108: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 109: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 110: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 111: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 112: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 113: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 114: muster.api.v1.InfrastructureFault
+	(*v1.BadOutput)(nil),                // 115: muster.api.v1.BadOutput
+	(*v1.PairAnswer)(nil),               // 116: muster.api.v1.PairAnswer
+	(*v1.AttemptWarning)(nil),           // 117: muster.api.v1.AttemptWarning
+	(*v1.Finding)(nil),                  // 118: muster.api.v1.Finding
+	(*v1.TrainingEnd)(nil),              // 119: muster.api.v1.TrainingEnd
+	(*v1.LossRange)(nil),                // 120: muster.api.v1.LossRange
+	(*v1.Checkpoint)(nil),               // 121: muster.api.v1.Checkpoint
+	(*v1.FiniteLoss)(nil),               // 122: muster.api.v1.FiniteLoss
+	(*v1.TaskExit)(nil),                 // 123: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 124: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 125: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 126: muster.api.v1.StorageFault
+	(*v1.ProgramError)(nil),             // 127: muster.api.v1.ProgramError
+	(v1.NoticeSight)(0),                 // 128: muster.api.v1.NoticeSight
+	(*v1.GpuUsage)(nil),                 // 129: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 130: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 131: muster.api.v1.Stack
+	(*v1.CollectiveLag)(nil),            // 132: muster.api.v1.CollectiveLag
+	(*v1.WorkSigns)(nil),                // 133: muster.api.v1.WorkSigns
+	(*v1.RepairResult)(nil),             // 134: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 135: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 136: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 137: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 138: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 139: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 140: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 141: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 142: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 143: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 144: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 145: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 146: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 147: muster.api.v1.ChangeAccountsRequest
+	(*v1.FollowedFile)(nil),             // 148: muster.api.v1.FollowedFile
+	(*v1.PutBlobRequest)(nil),           // 149: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 150: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 151: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 152: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 153: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 154: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 155: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 156: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 157: muster.api.v1.Account
+	(*v1.User)(nil),                     // 158: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 159: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 160: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 161: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 162: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 163: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 164: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 165: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 166: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 167: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 168: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 169: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 170: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 171: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 172: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 173: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 174: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 175: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 176: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 177: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 178: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 179: muster.api.v1.PoolStatus
+	(*MachineRecord)(nil),               // 180: muster.log.v1.MachineRecord
+	(*v1.ReservationUsage)(nil),         // 181: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 182: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 183: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 184: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 185: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 186: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 187: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	77,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	78,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	79,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	78,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	79,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	80,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
 	14,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
 	16,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
 	17,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
 	18,  // 7: muster.log.v1.Command.place:type_name -> muster.log.v1.Place
-	19,  // 8: muster.log.v1.Command.start_attempt:type_name -> muster.log.v1.StartAttempt
-	21,  // 9: muster.log.v1.Command.end_attempt:type_name -> muster.log.v1.EndAttempt
-	22,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
-	23,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
-	24,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
-	34,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
-	36,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
-	37,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
-	38,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
-	47,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
-	49,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
-	50,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
-	51,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
-	52,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
-	53,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
-	54,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
-	57,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
+	20,  // 8: muster.log.v1.Command.start_attempt:type_name -> muster.log.v1.StartAttempt
+	22,  // 9: muster.log.v1.Command.end_attempt:type_name -> muster.log.v1.EndAttempt
+	23,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
+	24,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
+	25,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
+	35,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
+	37,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
+	38,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
+	39,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
+	48,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
+	50,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
+	51,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
+	52,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
+	53,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
+	54,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
+	55,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
+	58,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
 	10,  // 25: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
-	35,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
-	39,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
-	43,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
-	44,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
-	45,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
-	46,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
-	58,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
-	59,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
-	61,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	80,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	81,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
-	48,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
-	62,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
-	63,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
-	64,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	82,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	83,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	84,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	85,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	86,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	87,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	88,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	89,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
-	90,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	91,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	92,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
-	40,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
+	36,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
+	40,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
+	44,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
+	45,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
+	46,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
+	47,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
+	59,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
+	60,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
+	62,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
+	81,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	82,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	49,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
+	63,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
+	64,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
+	65,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
+	83,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	84,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	85,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	86,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	87,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	88,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	89,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	90,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
+	91,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	92,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	93,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	41,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
 	4,   // 53: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
 	3,   // 54: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
 	2,   // 55: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
-	60,  // 56: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
-	76,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
-	32,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
-	75,  // 59: muster.log.v1.Command.review_run:type_name -> muster.log.v1.ReviewRun
+	61,  // 56: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
+	77,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
+	33,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
+	76,  // 59: muster.log.v1.Command.review_run:type_name -> muster.log.v1.ReviewRun
 	8,   // 60: muster.log.v1.Command.resolve_dependencies:type_name -> muster.log.v1.ResolveDependencies
-	93,  // 61: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
-	94,  // 62: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
-	93,  // 63: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
-	95,  // 64: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
-	93,  // 65: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	95,  // 66: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	96,  // 67: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	97,  // 68: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	98,  // 69: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	96,  // 70: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	94,  // 61: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	95,  // 62: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	94,  // 63: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	96,  // 64: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	94,  // 65: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	96,  // 66: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	97,  // 67: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	98,  // 68: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	99,  // 69: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	97,  // 70: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
 	6,   // 71: muster.log.v1.Result.remainder:type_name -> muster.log.v1.Remainder
-	99,  // 72: muster.log.v1.Remainder.elements:type_name -> muster.api.v1.ArrayElements
+	100, // 72: muster.log.v1.Remainder.elements:type_name -> muster.api.v1.ArrayElements
 	7,   // 73: muster.log.v1.Remainder.bookmark:type_name -> muster.log.v1.Bookmark
-	100, // 74: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	101, // 74: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
 	13,  // 75: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	77,  // 76: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	97,  // 77: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	78,  // 76: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	98,  // 77: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
 	11,  // 78: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	77,  // 79: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	78,  // 79: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
 	12,  // 80: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
 	12,  // 81: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	101, // 82: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	102, // 83: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	102, // 82: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	103, // 83: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
 	15,  // 84: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	103, // 85: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	104, // 86: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	99,  // 87: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	104, // 85: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	105, // 86: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	100, // 87: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
 	7,   // 88: muster.log.v1.CancelJobs.bookmark:type_name -> muster.log.v1.Bookmark
-	105, // 89: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	97,  // 90: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	106, // 89: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	98,  // 90: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
 	7,   // 91: muster.log.v1.UpdateJobs.bookmark:type_name -> muster.log.v1.Bookmark
-	95,  // 92: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	95,  // 93: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	93,  // 94: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	106, // 95: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	20,  // 96: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	107, // 97: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	108, // 98: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	93,  // 99: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	109, // 100: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	77,  // 101: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	110, // 102: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	15,  // 103: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	103, // 104: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	93,  // 105: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	106, // 106: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	93,  // 107: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	111, // 108: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	93,  // 109: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	29,  // 110: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	30,  // 111: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	33,  // 112: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	26,  // 113: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	27,  // 114: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	28,  // 115: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	112, // 116: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	113, // 117: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	31,  // 118: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
-	114, // 119: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
-	108, // 120: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
-	115, // 121: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
-	116, // 122: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
-	117, // 123: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
-	118, // 124: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
-	119, // 125: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
-	120, // 126: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	77,  // 127: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
-	121, // 128: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	77,  // 129: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
-	119, // 130: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
-	122, // 131: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	77,  // 132: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	123, // 133: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	124, // 134: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	125, // 135: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	97,  // 136: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	126, // 137: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
-	127, // 138: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
-	128, // 139: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	129, // 140: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	77,  // 141: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	130, // 142: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	131, // 143: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
-	132, // 144: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
-	133, // 145: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	125, // 146: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	134, // 147: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	25,  // 148: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	134, // 149: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	135, // 150: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	133, // 151: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	136, // 152: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	134, // 153: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	41,  // 154: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	97,  // 155: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	137, // 156: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	77,  // 157: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	77,  // 158: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	120, // 159: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	138, // 160: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	93,  // 161: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	139, // 162: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	140, // 163: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	141, // 164: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	142, // 165: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	143, // 166: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	144, // 167: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	145, // 168: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	100, // 169: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	97,  // 170: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	146, // 171: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	147, // 172: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
-	148, // 173: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	149, // 174: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	56,  // 175: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	55,  // 176: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	93,  // 177: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	150, // 178: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	151, // 179: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	77,  // 180: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	146, // 181: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	152, // 182: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	97,  // 183: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	153, // 184: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	154, // 185: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	155, // 186: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	97,  // 187: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	156, // 188: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	157, // 189: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	158, // 190: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	159, // 191: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	160, // 192: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	161, // 193: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	162, // 194: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	154, // 195: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	163, // 196: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	164, // 197: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	165, // 198: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	166, // 199: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	167, // 200: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	168, // 201: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	169, // 202: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	170, // 203: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	171, // 204: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	172, // 205: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	173, // 206: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	174, // 207: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	175, // 208: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	176, // 209: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	177, // 210: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	178, // 211: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	179, // 212: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
-	60,  // 213: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	180, // 214: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	181, // 215: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	182, // 216: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
-	9,   // 217: muster.log.v1.Entry.dependency_review:type_name -> muster.log.v1.DependencyReview
-	78,  // 218: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 219: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	77,  // 220: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	77,  // 221: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	97,  // 222: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	77,  // 223: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	100, // 224: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	97,  // 225: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	77,  // 226: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	97,  // 227: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	77,  // 228: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	11,  // 229: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	13,  // 230: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	42,  // 231: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	68,  // 232: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	73,  // 233: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	69,  // 234: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	183, // 235: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	184, // 236: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	185, // 237: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	186, // 238: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	149, // 239: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	67,  // 240: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	66,  // 241: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	74,  // 242: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	72,  // 243: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	71,  // 244: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	65,  // 245: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	97,  // 246: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	120, // 247: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	97,  // 248: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	97,  // 249: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	250, // [250:250] is the sub-list for method output_type
-	250, // [250:250] is the sub-list for method input_type
-	250, // [250:250] is the sub-list for extension type_name
-	250, // [250:250] is the sub-list for extension extendee
-	0,   // [0:250] is the sub-list for field type_name
-=======
-	(*Bootstrap)(nil),                   // 6: muster.log.v1.Bootstrap
-	(*TermStart)(nil),                   // 7: muster.log.v1.TermStart
-	(*Position)(nil),                    // 8: muster.log.v1.Position
-	(*Rollback)(nil),                    // 9: muster.log.v1.Rollback
-	(*SubmitJobs)(nil),                  // 10: muster.log.v1.SubmitJobs
-	(*BlobContent)(nil),                 // 11: muster.log.v1.BlobContent
-	(*CancelJobs)(nil),                  // 12: muster.log.v1.CancelJobs
-	(*UpdateJobs)(nil),                  // 13: muster.log.v1.UpdateJobs
-	(*Place)(nil),                       // 14: muster.log.v1.Place
-	(*PackedPorts)(nil),                 // 15: muster.log.v1.PackedPorts
-	(*StartAttempt)(nil),                // 16: muster.log.v1.StartAttempt
-	(*ResumeCheck)(nil),                 // 17: muster.log.v1.ResumeCheck
-	(*EndAttempt)(nil),                  // 18: muster.log.v1.EndAttempt
-	(*CreateStep)(nil),                  // 19: muster.log.v1.CreateStep
-	(*StartStep)(nil),                   // 20: muster.log.v1.StartStep
-	(*EndStep)(nil),                     // 21: muster.log.v1.EndStep
-	(*TaskReport)(nil),                  // 22: muster.log.v1.TaskReport
-	(*CheckpointSeen)(nil),              // 23: muster.log.v1.CheckpointSeen
-	(*Hung)(nil),                        // 24: muster.log.v1.Hung
-	(*Progressed)(nil),                  // 25: muster.log.v1.Progressed
-	(*StepEnded)(nil),                   // 26: muster.log.v1.StepEnded
-	(*AttemptReaped)(nil),               // 27: muster.log.v1.AttemptReaped
-	(*HangInspected)(nil),               // 28: muster.log.v1.HangInspected
-	(*ReviewRepair)(nil),                // 29: muster.log.v1.ReviewRepair
-	(*PrepareFailed)(nil),               // 30: muster.log.v1.PrepareFailed
-	(*ReportTasks)(nil),                 // 31: muster.log.v1.ReportTasks
-	(*ReportHealth)(nil),                // 32: muster.log.v1.ReportHealth
-	(*JoinNode)(nil),                    // 33: muster.log.v1.JoinNode
-	(*LoseNode)(nil),                    // 34: muster.log.v1.LoseNode
-	(*FenceNode)(nil),                   // 35: muster.log.v1.FenceNode
-	(*SuspectNode)(nil),                 // 36: muster.log.v1.SuspectNode
-	(*AssignWitnesses)(nil),             // 37: muster.log.v1.AssignWitnesses
-	(*WitnessChange)(nil),               // 38: muster.log.v1.WitnessChange
-	(*Outage)(nil),                      // 39: muster.log.v1.Outage
-	(*CommitCheckpoint)(nil),            // 40: muster.log.v1.CommitCheckpoint
-	(*UpdateCheckpoint)(nil),            // 41: muster.log.v1.UpdateCheckpoint
-	(*ReleaseNodes)(nil),                // 42: muster.log.v1.ReleaseNodes
-	(*NoticeAttempt)(nil),               // 43: muster.log.v1.NoticeAttempt
-	(*UpdateNodes)(nil),                 // 44: muster.log.v1.UpdateNodes
-	(*AdministerNodes)(nil),             // 45: muster.log.v1.AdministerNodes
-	(*Configure)(nil),                   // 46: muster.log.v1.Configure
-	(*PutBlob)(nil),                     // 47: muster.log.v1.PutBlob
-	(*AnnounceMember)(nil),              // 48: muster.log.v1.AnnounceMember
-	(*RaiseLevel)(nil),                  // 49: muster.log.v1.RaiseLevel
-	(*Tick)(nil),                        // 50: muster.log.v1.Tick
-	(*ExplainJobs)(nil),                 // 51: muster.log.v1.ExplainJobs
-	(*StepProgress)(nil),                // 52: muster.log.v1.StepProgress
-	(*JobReason)(nil),                   // 53: muster.log.v1.JobReason
-	(*Prune)(nil),                       // 54: muster.log.v1.Prune
-	(*ChangeAccounts)(nil),              // 55: muster.log.v1.ChangeAccounts
-	(*ChangeReservation)(nil),           // 56: muster.log.v1.ChangeReservation
-	(*UserGroups)(nil),                  // 57: muster.log.v1.UserGroups
-	(*PublishOutputs)(nil),              // 58: muster.log.v1.PublishOutputs
-	(*ChangeJoinToken)(nil),             // 59: muster.log.v1.ChangeJoinToken
-	(*RegisterHost)(nil),                // 60: muster.log.v1.RegisterHost
-	(*ChangeHosts)(nil),                 // 61: muster.log.v1.ChangeHosts
-	(*Entry)(nil),                       // 62: muster.log.v1.Entry
-	(*RequestRecord)(nil),               // 63: muster.log.v1.RequestRecord
-	(*BlobRecord)(nil),                  // 64: muster.log.v1.BlobRecord
-	(*FormerLease)(nil),                 // 65: muster.log.v1.FormerLease
-	(*Cluster)(nil),                     // 66: muster.log.v1.Cluster
-	(*Record)(nil),                      // 67: muster.log.v1.Record
-	(*Ledger)(nil),                      // 68: muster.log.v1.Ledger
-	(*Tombstone)(nil),                   // 69: muster.log.v1.Tombstone
-	(*SnapshotHeader)(nil),              // 70: muster.log.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),             // 71: muster.log.v1.SnapshotTrailer
-	(*ReviewRun)(nil),                   // 72: muster.log.v1.ReviewRun
-	(*ReviewAttempt)(nil),               // 73: muster.log.v1.ReviewAttempt
-	(*timestamppb.Timestamp)(nil),       // 74: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 75: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 76: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 77: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 78: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 79: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 80: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 81: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 82: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 83: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 84: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 85: muster.log.v1.AcknowledgeWebhook
-	(*AnnounceAttention)(nil),           // 86: muster.log.v1.AnnounceAttention
-	(*RecordAudit)(nil),                 // 87: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 88: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 89: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 90: muster.api.v1.Fence
-	(*v1.Straggler)(nil),                // 91: muster.api.v1.Straggler
-	(*v1.Placement)(nil),                // 92: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 93: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 94: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 95: muster.api.v1.SubmitResult
-	(*v1.Configuration)(nil),            // 96: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 97: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 98: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 99: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 100: muster.log.v1.SubmissionKey
-	(*v1.ArrayElements)(nil),            // 101: muster.api.v1.ArrayElements
-	(*v1.UpdateJobRequest)(nil),         // 102: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 103: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 104: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 105: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 106: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 107: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 108: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 109: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 110: muster.api.v1.InfrastructureFault
-	(*v1.BadOutput)(nil),                // 111: muster.api.v1.BadOutput
-	(*v1.PairAnswer)(nil),               // 112: muster.api.v1.PairAnswer
-	(*v1.AttemptWarning)(nil),           // 113: muster.api.v1.AttemptWarning
-	(*v1.Finding)(nil),                  // 114: muster.api.v1.Finding
-	(*v1.TrainingEnd)(nil),              // 115: muster.api.v1.TrainingEnd
-	(*v1.LossRange)(nil),                // 116: muster.api.v1.LossRange
-	(*v1.Checkpoint)(nil),               // 117: muster.api.v1.Checkpoint
-	(*v1.FiniteLoss)(nil),               // 118: muster.api.v1.FiniteLoss
-	(*v1.TaskExit)(nil),                 // 119: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 120: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 121: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 122: muster.api.v1.StorageFault
-	(*v1.ProgramError)(nil),             // 123: muster.api.v1.ProgramError
-	(v1.NoticeSight)(0),                 // 124: muster.api.v1.NoticeSight
-	(*v1.GpuUsage)(nil),                 // 125: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 126: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 127: muster.api.v1.Stack
-	(*v1.CollectiveLag)(nil),            // 128: muster.api.v1.CollectiveLag
-	(*v1.WorkSigns)(nil),                // 129: muster.api.v1.WorkSigns
-	(*v1.RepairResult)(nil),             // 130: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 131: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 132: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 133: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 134: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 135: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 136: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 137: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 138: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 139: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 140: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 141: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 142: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 143: muster.api.v1.ChangeAccountsRequest
-	(*v1.FollowedFile)(nil),             // 144: muster.api.v1.FollowedFile
-	(*v1.PutBlobRequest)(nil),           // 145: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 146: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 147: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 148: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 149: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 150: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 151: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 152: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 153: muster.api.v1.Account
-	(*v1.User)(nil),                     // 154: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 155: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 156: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 157: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 158: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 159: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 160: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 161: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 162: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 163: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 164: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 165: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 166: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 167: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 168: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 169: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 170: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 171: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 172: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 173: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 174: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 175: muster.api.v1.PoolStatus
-	(*MachineRecord)(nil),               // 176: muster.log.v1.MachineRecord
-	(*v1.ReservationUsage)(nil),         // 177: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 178: muster.api.v1.Incident
-	(*v1.NodeEvent)(nil),                // 179: muster.api.v1.NodeEvent
-	(*v1.Job)(nil),                      // 180: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 181: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 182: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 183: muster.api.v1.Node
-}
-var file_muster_log_v1_log_proto_depIdxs = []int32{
-	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	74,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	75,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	76,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
-	10,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
-	12,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
-	13,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
-	14,  // 7: muster.log.v1.Command.place:type_name -> muster.log.v1.Place
-	16,  // 8: muster.log.v1.Command.start_attempt:type_name -> muster.log.v1.StartAttempt
-	18,  // 9: muster.log.v1.Command.end_attempt:type_name -> muster.log.v1.EndAttempt
-	19,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
-	20,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
-	21,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
-	31,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
-	33,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
-	34,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
-	35,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
-	44,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
-	46,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
-	47,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
-	48,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
-	49,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
-	50,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
-	51,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
-	54,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
-	6,   // 25: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
-	32,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
-	36,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
-	40,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
-	41,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
-	42,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
-	43,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
-	55,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
-	56,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
-	58,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	77,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	78,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
-	45,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
-	59,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
-	60,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
-	61,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	79,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	80,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	81,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	82,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	83,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	84,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	85,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	86,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
-	87,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	88,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	89,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
-	37,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
-	4,   // 53: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
-	3,   // 54: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
-	2,   // 55: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
-	57,  // 56: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
-	73,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
-	29,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
-	72,  // 59: muster.log.v1.Command.review_run:type_name -> muster.log.v1.ReviewRun
-	90,  // 60: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
-	91,  // 61: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
-	90,  // 62: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
-	92,  // 63: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
-	90,  // 64: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	92,  // 65: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	93,  // 66: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	94,  // 67: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	95,  // 68: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	93,  // 69: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	96,  // 70: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	9,   // 71: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	74,  // 72: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	94,  // 73: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	7,   // 74: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	74,  // 75: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	8,   // 76: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	8,   // 77: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	97,  // 78: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	98,  // 79: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	11,  // 80: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	99,  // 81: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	100, // 82: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	101, // 83: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	102, // 84: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	94,  // 85: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	92,  // 86: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	92,  // 87: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	90,  // 88: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	103, // 89: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	17,  // 90: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	104, // 91: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	105, // 92: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	15,  // 93: muster.log.v1.StartAttempt.packed:type_name -> muster.log.v1.PackedPorts
-	90,  // 94: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	106, // 95: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	74,  // 96: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	107, // 97: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	11,  // 98: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	99,  // 99: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	90,  // 100: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	103, // 101: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	15,  // 102: muster.log.v1.StartStep.packed:type_name -> muster.log.v1.PackedPorts
-	90,  // 103: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	108, // 104: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	90,  // 105: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	26,  // 106: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	27,  // 107: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	30,  // 108: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	23,  // 109: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	24,  // 110: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	25,  // 111: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	109, // 112: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	110, // 113: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	28,  // 114: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
-	111, // 115: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
-	105, // 116: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
-	112, // 117: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
-	113, // 118: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
-	114, // 119: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
-	115, // 120: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
-	116, // 121: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
-	117, // 122: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	74,  // 123: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
-	118, // 124: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	74,  // 125: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
-	116, // 126: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
-	119, // 127: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	74,  // 128: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	120, // 129: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	121, // 130: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	122, // 131: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	94,  // 132: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	123, // 133: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
-	124, // 134: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
-	125, // 135: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	126, // 136: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	74,  // 137: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	127, // 138: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	128, // 139: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
-	129, // 140: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
-	130, // 141: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	122, // 142: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	131, // 143: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	22,  // 144: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	131, // 145: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	132, // 146: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	130, // 147: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	133, // 148: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	131, // 149: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	38,  // 150: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	94,  // 151: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	134, // 152: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	74,  // 153: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	74,  // 154: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	117, // 155: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	135, // 156: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	90,  // 157: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	136, // 158: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	137, // 159: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	138, // 160: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	139, // 161: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	140, // 162: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	141, // 163: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	142, // 164: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	96,  // 165: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	94,  // 166: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	143, // 167: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	144, // 168: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
-	145, // 169: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	146, // 170: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	53,  // 171: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	52,  // 172: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	90,  // 173: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	147, // 174: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	148, // 175: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	74,  // 176: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	143, // 177: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	149, // 178: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	94,  // 179: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	150, // 180: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	151, // 181: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	152, // 182: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	94,  // 183: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	153, // 184: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	154, // 185: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	155, // 186: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	156, // 187: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	157, // 188: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	158, // 189: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	159, // 190: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	151, // 191: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	160, // 192: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	161, // 193: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	162, // 194: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	163, // 195: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	164, // 196: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	165, // 197: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	166, // 198: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	167, // 199: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	168, // 200: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	169, // 201: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	170, // 202: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	171, // 203: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	172, // 204: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	173, // 205: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	174, // 206: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	175, // 207: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	176, // 208: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
-	57,  // 209: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	177, // 210: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	178, // 211: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	179, // 212: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
-	75,  // 213: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 214: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	74,  // 215: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	74,  // 216: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	94,  // 217: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	74,  // 218: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	96,  // 219: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	94,  // 220: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	74,  // 221: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	94,  // 222: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	74,  // 223: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	7,   // 224: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	9,   // 225: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	39,  // 226: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	65,  // 227: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	70,  // 228: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	66,  // 229: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	180, // 230: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	181, // 231: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	182, // 232: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	183, // 233: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	146, // 234: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	64,  // 235: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	63,  // 236: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	71,  // 237: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	69,  // 238: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	68,  // 239: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	62,  // 240: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	94,  // 241: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	117, // 242: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	94,  // 243: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	94,  // 244: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	245, // [245:245] is the sub-list for method output_type
-	245, // [245:245] is the sub-list for method input_type
-	245, // [245:245] is the sub-list for extension type_name
-	245, // [245:245] is the sub-list for extension extendee
-	0,   // [0:245] is the sub-list for field type_name
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	96,  // 92: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	96,  // 93: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	94,  // 94: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	107, // 95: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	21,  // 96: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	108, // 97: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	109, // 98: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	19,  // 99: muster.log.v1.StartAttempt.packed:type_name -> muster.log.v1.PackedPorts
+	94,  // 100: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	110, // 101: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	78,  // 102: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	111, // 103: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	15,  // 104: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	104, // 105: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	94,  // 106: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	107, // 107: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	19,  // 108: muster.log.v1.StartStep.packed:type_name -> muster.log.v1.PackedPorts
+	94,  // 109: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	112, // 110: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	94,  // 111: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	30,  // 112: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	31,  // 113: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	34,  // 114: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	27,  // 115: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	28,  // 116: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	29,  // 117: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	113, // 118: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	114, // 119: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	32,  // 120: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
+	115, // 121: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
+	109, // 122: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
+	116, // 123: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
+	117, // 124: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
+	118, // 125: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
+	119, // 126: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
+	120, // 127: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
+	121, // 128: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	78,  // 129: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
+	122, // 130: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	78,  // 131: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
+	120, // 132: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
+	123, // 133: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	78,  // 134: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	124, // 135: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	125, // 136: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	126, // 137: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	98,  // 138: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	127, // 139: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
+	128, // 140: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
+	129, // 141: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	130, // 142: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	78,  // 143: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	131, // 144: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	132, // 145: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
+	133, // 146: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
+	134, // 147: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	126, // 148: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	135, // 149: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	26,  // 150: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	135, // 151: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	136, // 152: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	134, // 153: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	137, // 154: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	135, // 155: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	42,  // 156: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	98,  // 157: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	138, // 158: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	78,  // 159: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	78,  // 160: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	121, // 161: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	139, // 162: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	94,  // 163: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	140, // 164: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	141, // 165: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	142, // 166: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	143, // 167: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	144, // 168: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	145, // 169: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	146, // 170: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	101, // 171: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	98,  // 172: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	147, // 173: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	148, // 174: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
+	149, // 175: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	150, // 176: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	57,  // 177: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	56,  // 178: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	94,  // 179: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	151, // 180: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	152, // 181: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	78,  // 182: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	147, // 183: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	153, // 184: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	98,  // 185: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	154, // 186: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	155, // 187: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	156, // 188: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	98,  // 189: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	157, // 190: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	158, // 191: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	159, // 192: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	160, // 193: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	161, // 194: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	162, // 195: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	163, // 196: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	155, // 197: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	164, // 198: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	165, // 199: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	166, // 200: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	167, // 201: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	168, // 202: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	169, // 203: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	170, // 204: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	171, // 205: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	172, // 206: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	173, // 207: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	174, // 208: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	175, // 209: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	176, // 210: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	177, // 211: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	178, // 212: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	179, // 213: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	180, // 214: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
+	61,  // 215: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	181, // 216: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	182, // 217: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	183, // 218: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	9,   // 219: muster.log.v1.Entry.dependency_review:type_name -> muster.log.v1.DependencyReview
+	79,  // 220: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 221: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	78,  // 222: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	78,  // 223: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	98,  // 224: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	78,  // 225: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	101, // 226: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	98,  // 227: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	78,  // 228: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	98,  // 229: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	78,  // 230: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	11,  // 231: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	13,  // 232: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	43,  // 233: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	69,  // 234: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	74,  // 235: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	70,  // 236: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	184, // 237: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	185, // 238: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	186, // 239: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	187, // 240: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	150, // 241: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	68,  // 242: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	67,  // 243: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	75,  // 244: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	73,  // 245: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	72,  // 246: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	66,  // 247: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	98,  // 248: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	121, // 249: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	98,  // 250: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	98,  // 251: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	252, // [252:252] is the sub-list for method output_type
+	252, // [252:252] is the sub-list for method input_type
+	252, // [252:252] is the sub-list for extension type_name
+	252, // [252:252] is the sub-list for extension extendee
+	0,   // [0:252] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -10405,15 +9271,9 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ReviewRun)(nil),
 		(*Command_ResolveDependencies)(nil),
 	}
-<<<<<<< HEAD
 	file_muster_log_v1_log_proto_msgTypes[16].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[18].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[25].OneofWrappers = []any{
-=======
-	file_muster_log_v1_log_proto_msgTypes[12].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[14].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[22].OneofWrappers = []any{
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	file_muster_log_v1_log_proto_msgTypes[26].OneofWrappers = []any{
 		(*TaskReport_StepEnded)(nil),
 		(*TaskReport_AttemptReaped)(nil),
 		(*TaskReport_PrepareFailed)(nil),
@@ -10433,38 +9293,22 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_LastLosses)(nil),
 		(*TaskReport_EvaluatedReplaced)(nil),
 	}
-<<<<<<< HEAD
-	file_muster_log_v1_log_proto_msgTypes[27].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[36].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[48].OneofWrappers = []any{
-=======
-	file_muster_log_v1_log_proto_msgTypes[24].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[25].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[45].OneofWrappers = []any{
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	file_muster_log_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[34].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[37].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[49].OneofWrappers = []any{
 		(*AdministerNodes_Remove)(nil),
 		(*AdministerNodes_Reboot)(nil),
 		(*AdministerNodes_CancelReboot)(nil),
 		(*AdministerNodes_AcceptHardware)(nil),
 		(*AdministerNodes_RecordRepair)(nil),
 	}
-<<<<<<< HEAD
-	file_muster_log_v1_log_proto_msgTypes[62].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[63].OneofWrappers = []any{
 		(*ChangeJoinToken_Create)(nil),
 		(*ChangeJoinToken_Revoke)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[65].OneofWrappers = []any{
-=======
-	file_muster_log_v1_log_proto_msgTypes[59].OneofWrappers = []any{
-		(*ChangeJoinToken_Create)(nil),
-		(*ChangeJoinToken_Revoke)(nil),
-	}
-	file_muster_log_v1_log_proto_msgTypes[62].OneofWrappers = []any{
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	file_muster_log_v1_log_proto_msgTypes[66].OneofWrappers = []any{
 		(*Entry_Account)(nil),
 		(*Entry_User)(nil),
 		(*Entry_Qos)(nil),
@@ -10496,11 +9340,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_NodeEvent)(nil),
 		(*Entry_DependencyReview)(nil),
 	}
-<<<<<<< HEAD
-	file_muster_log_v1_log_proto_msgTypes[70].OneofWrappers = []any{
-=======
-	file_muster_log_v1_log_proto_msgTypes[67].OneofWrappers = []any{
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+	file_muster_log_v1_log_proto_msgTypes[71].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Job)(nil),
@@ -10521,11 +9361,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-<<<<<<< HEAD
-			NumMessages:   77,
-=======
-			NumMessages:   74,
->>>>>>> c359d3b6 (proto: add the messages of a wide launch)
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
