@@ -145,11 +145,16 @@ func (v *View) SetNode(n Node) {
 	if moved {
 		v.idx.generation++
 	}
-	if wasUp != v.idx.up.has(old.slot) {
-		for _, p := range v.partitions {
-			if p.slots.has(old.slot) {
-				p.countUp(v.idx)
-			}
+	if wasUp == v.idx.up.has(old.slot) {
+		return
+	}
+	change := 1
+	if wasUp {
+		change = -1
+	}
+	for _, p := range v.partitions {
+		if p.slots.has(old.slot) {
+			p.upN[old.usable] += change
 		}
 	}
 }

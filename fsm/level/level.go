@@ -687,6 +687,8 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.PreparedNode.pmi_width": StepTrees,
 
 	"muster.log.v1.CancelJobs.bookmark":     BoundedEntries,
+	"muster.log.v1.CancelJobs.has_more":     BoundedEntries,
+	"muster.log.v1.Result.has_more":         BoundedEntries,
 	"muster.log.v1.UpdateJobs.bookmark":     BoundedEntries,
 	"muster.log.v1.Result.remainder":        BoundedEntries,
 	"muster.log.v1.Entry.dependency_review": BoundedEntries,

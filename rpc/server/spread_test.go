@@ -1,8 +1,10 @@
 package server
 
 import (
+	"context"
 	"slices"
 	"testing"
+	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -51,4 +53,39 @@ func TestAChangeOfManyJobsTakesSeveralEntriesAndIsDoneOnce(t *testing.T) {
 	}
 	cancel()
 	expect("after the requeue and the repeated cancellation", apiv1.JobState_JOB_STATE_PENDING)
+}
+
+// Each array is a list of elements, and a command takes eight lists.
+func TestACancellationThatWasCutShortIsCompletedByItsRepetition(t *testing.T) {
+	c := newCluster(t, 1)
+	alice := c.user(1000, "alice")
+	array := batch("many")
+	array.Spec.Array = "0-1"
+	submit := func(count int) {
+		t.Helper()
+		request := &apiv1.SubmitJobsRequest{RequestId: client.NewRequestID(), Jobs: slices.Repeat([]*apiv1.JobSubmission{array}, count)}
+		if _, err := alice.Jobs().SubmitJobs(t.Context(), request); err != nil {
+			t.Fatal(err)
+		}
+	}
+	pending := func() int { return c.members[0].View().JobCounts()[apiv1.JobState_JOB_STATE_PENDING] }
+	submit(400)
+	all := pending()
+
+	cancellation := &apiv1.CancelJobsRequest{RequestId: client.NewRequestID(), Filter: &apiv1.JobFilter{Names: []string{"many"}}}
+	for limit := time.Millisecond; ; limit += time.Millisecond {
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		_, err := alice.Jobs().CancelJobs(ctx, cancellation)
+		cancel()
+		if err == nil {
+			break
+		}
+	}
+	if left := pending(); left != 0 {
+		t.Fatalf("the cancellation has succeeded, and %d of %d jobs are pending", left, all)
+	}
+	submit(1)
+	if _, err := alice.Jobs().CancelJobs(t.Context(), cancellation); err != nil || pending() == 0 {
+		t.Errorf("a repetition of the complete cancellation has reached a later job: %v", err)
+	}
 }

@@ -38,7 +38,7 @@ func (m *Manager) CancelJobs(c *logv1.CancelJobs) *logv1.Result {
 			all[i] = depend.Target{Id: id, Records: []uint32{id}}
 		}
 	}
-	return m.Depend.ChangeEach(all, refusals, func(job *apiv1.Job) *apiv1.ErrorDetail {
+	result := m.Depend.ChangeEach(all, refusals, func(job *apiv1.Job) *apiv1.ErrorDetail {
 		switch {
 		case state.Ended(job.Status.State):
 			return txn.Refuse("JOB_ENDED", txn.JobSubject(job.Id), "job %d has ended already", job.Id)
@@ -48,6 +48,8 @@ func (m *Manager) CancelJobs(c *logv1.CancelJobs) *logv1.Result {
 			return m.cancel(c, job)
 		}
 	})
+	result.HasMore = c.HasMore
+	return result
 }
 
 func (m *Manager) cancel(c *logv1.CancelJobs, job *apiv1.Job) *apiv1.ErrorDetail {

@@ -34,12 +34,12 @@ func findNamed[T interface{ GetName() string }](records []T, name string) (none 
 }
 
 func (c *call) account(name string) *apiv1.Account {
-	return findNamed(slices.Concat(c.request.GetAccounts(), c.have.Accounts), name)
+	return cmp.Or(c.changed.find(c.request.GetAccounts(), name), c.known.find(c.have.Accounts, name))
 }
 
 // edit returns an account as it is to be.
 func (c *call) edit(name string) *apiv1.Account {
-	if a := findNamed(c.request.Accounts, name); a != nil {
+	if a := c.changed.find(c.request.Accounts, name); a != nil {
 		return a
 	}
 	a := proto.CloneOf(c.account(name))

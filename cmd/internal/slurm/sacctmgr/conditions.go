@@ -110,7 +110,7 @@ func (c *call) liesWithin(a *apiv1.Account, list string) bool {
 
 // showRootUser adds user root in account root to what is listed: the cluster grants that association without storing it.
 func (c *call) showRootUser() {
-	c.have = proto.CloneOf(c.have)
+	c.have, c.known = proto.CloneOf(c.have), accountIndex{}
 	if account := c.account(root); member(account, root) == nil {
 		account.Users = slices.Insert(account.Users, 0, &apiv1.Membership{User: root})
 	}

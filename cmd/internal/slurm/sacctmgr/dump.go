@@ -67,9 +67,10 @@ func (c *call) dump(arguments fileArguments) error {
 		d.addQos(q)
 	}
 	d.addAccount("Cluster", name, c.account(root))
-	d.addChildren(c.account(root))
+	d.addChildren(c.account(root), groupByParent(c.have.Accounts))
+	associations := groupByUser(c.have.Accounts)
 	for _, u := range c.have.Users {
-		if !slices.ContainsFunc(c.have.Accounts, func(a *apiv1.Account) bool { return member(a, u.Name) != nil }) {
+		if len(associations[u.Name]) == 0 {
 			c.s.Line("warning: user %s is in no account, and so not in the dump", u.Name)
 		}
 	}
@@ -192,8 +193,8 @@ func (d *dumper) addAccount(kind, name string, a *apiv1.Account) {
 }
 
 // addChildren writes the users and sub-accounts of an account, and then theirs.
-func (d *dumper) addChildren(parent *apiv1.Account) {
-	children := slices.DeleteFunc(slices.Clone(d.have.Accounts), func(a *apiv1.Account) bool { return parentOf(a) != parent.Name })
+func (d *dumper) addChildren(parent *apiv1.Account, below map[string][]*apiv1.Account) {
+	children := below[parent.Name]
 	if len(children)+len(parent.Users) == 0 {
 		return
 	}
@@ -205,7 +206,7 @@ func (d *dumper) addChildren(parent *apiv1.Account) {
 		d.addAccount("Account", child.Name, child)
 	}
 	for _, child := range children {
-		d.addChildren(child)
+		d.addChildren(child, below)
 	}
 }
 

@@ -91,6 +91,8 @@ type call struct {
 	have    *apiv1.ListAccountsResponse
 	request *apiv1.ChangeAccountsRequest
 	out     strings.Builder
+
+	known, changed accountIndex // of have and of request
 }
 
 // Run is the command.

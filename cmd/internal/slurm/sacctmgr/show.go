@@ -352,17 +352,16 @@ func (c *call) accountRows(w *spec) (rows []*row) {
 
 // userRows returns a row for each association of a user, or one without an account.
 func (c *call) userRows(w *spec) (rows []*row) {
+	associations := groupByUser(c.have.Accounts)
 	for _, u := range c.have.Users {
 		if !w.selects(u.Name) {
 			continue
 		}
-		before := len(rows)
-		for _, a := range c.have.Accounts {
-			if m := member(a, u.Name); m != nil {
-				rows = append(rows, &row{cluster: c.cluster.ClusterName(), account: a, member: m, user: u})
-			}
+		for _, r := range associations[u.Name] {
+			r.cluster, r.user = c.cluster.ClusterName(), u
+			rows = append(rows, r)
 		}
-		if len(rows) == before {
+		if len(associations[u.Name]) == 0 {
 			rows = append(rows, &row{user: u})
 		}
 	}
@@ -386,16 +385,15 @@ func selectListedRows(rows []*row, withAssociations bool) []*row {
 
 // associationRows walks the tree: an account, its users, then the accounts below it.
 func (c *call) associationRows() (rows []*row) {
+	children := groupByParent(c.have.Accounts)
 	var walk func(a *apiv1.Account, depth int)
 	walk = func(a *apiv1.Account, depth int) {
 		rows = append(rows, &row{cluster: c.cluster.ClusterName(), account: a, depth: depth})
 		for _, m := range a.Users {
 			rows = append(rows, &row{cluster: c.cluster.ClusterName(), account: a, member: m, depth: depth + 1})
 		}
-		for _, below := range c.have.Accounts {
-			if parentOf(below) == a.Name {
-				walk(below, depth+1)
-			}
+		for _, below := range children[a.Name] {
+			walk(below, depth+1)
 		}
 	}
 	walk(c.account(root), 0)

@@ -1428,7 +1428,9 @@ type Result struct {
 	// For start_attempt and create_step: attempt or step as stored.
 	Attempt uint32 `protobuf:"varint,11,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// For cancel_jobs and update_jobs with a bookmark: what is left for another command; unset if nothing is.
-	Remainder     *Remainder `protobuf:"bytes,12,opt,name=remainder,proto3" json:"remainder,omitempty"`
+	Remainder *Remainder `protobuf:"bytes,12,opt,name=remainder,proto3" json:"remainder,omitempty"`
+	// For cancel_jobs: as in the command, so that a repeated request knows whether it is complete.
+	HasMore       bool `protobuf:"varint,13,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1545,6 +1547,13 @@ func (x *Result) GetRemainder() *Remainder {
 		return x.Remainder
 	}
 	return nil
+}
+
+func (x *Result) GetHasMore() bool {
+	if x != nil {
+		return x.HasMore
+	}
+	return false
 }
 
 // Remainder is what a command names and has not reached within its entry's budget of work.
@@ -2313,7 +2322,9 @@ type CancelJobs struct {
 	// As in CancelJobsRequest (feature level 9).
 	Notification string `protobuf:"bytes,20,opt,name=notification,proto3" json:"notification,omitempty"`
 	// If set, the command may stop early and return Result.remainder (feature level 13).
-	Bookmark      *Bookmark `protobuf:"bytes,21,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
+	Bookmark *Bookmark `protobuf:"bytes,21,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
+	// The request has selected more jobs than this command names. Result.has_more repeats it (feature level 13).
+	HasMore       bool `protobuf:"varint,22,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2430,6 +2441,13 @@ func (x *CancelJobs) GetBookmark() *Bookmark {
 		return x.Bookmark
 	}
 	return nil
+}
+
+func (x *CancelJobs) GetHasMore() bool {
+	if x != nil {
+		return x.HasMore
+	}
+	return false
 }
 
 // UpdateJobs changes jobs.
@@ -8192,7 +8210,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12*\n" +
 	"\x03add\x18\x03 \x01(\v2\x18.muster.api.v1.PlacementR\x03add\x12\x18\n" +
-	"\arelease\x18\x04 \x03(\rR\arelease\"\xed\x03\n" +
+	"\arelease\x18\x04 \x03(\rR\arelease\"\x88\x04\n" +
 	"\x06Result\x124\n" +
 	"\arefusal\x18\x01 \x01(\v2\x1a.muster.api.v1.ErrorDetailR\arefusal\x123\n" +
 	"\brevision\x18\x02 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12)\n" +
@@ -8208,7 +8226,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x06stored\x18\n" +
 	" \x01(\x04R\x06stored\x12\x18\n" +
 	"\aattempt\x18\v \x01(\rR\aattempt\x126\n" +
-	"\tremainder\x18\f \x01(\v2\x18.muster.log.v1.RemainderR\tremainder\"\x93\x01\n" +
+	"\tremainder\x18\f \x01(\v2\x18.muster.log.v1.RemainderR\tremainder\x12\x19\n" +
+	"\bhas_more\x18\r \x01(\bR\ahasMore\"\x93\x01\n" +
 	"\tRemainder\x12\x17\n" +
 	"\ajob_ids\x18\x01 \x03(\rR\x06jobIds\x128\n" +
 	"\belements\x18\x02 \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\x123\n" +
@@ -8265,7 +8284,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x04keys\x18\xf0\x01 \x03(\v2\x1c.muster.log.v1.SubmissionKeyR\x04keys\"9\n" +
 	"\vBlobContent\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\tR\x06sha256\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\xa8\x03\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xc3\x03\n" +
 	"\n" +
 	"CancelJobs\x12\x17\n" +
 	"\ajob_ids\x18\x01 \x03(\rR\x06jobIds\x12\x16\n" +
@@ -8282,7 +8301,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x0fmissed_deadline\x18\n" +
 	" \x01(\bR\x0emissedDeadline\x12\"\n" +
 	"\fnotification\x18\x14 \x01(\tR\fnotification\x123\n" +
-	"\bbookmark\x18\x15 \x01(\v2\x17.muster.log.v1.BookmarkR\bbookmarkB\a\n" +
+	"\bbookmark\x18\x15 \x01(\v2\x17.muster.log.v1.BookmarkR\bbookmark\x12\x19\n" +
+	"\bhas_more\x18\x16 \x01(\bR\ahasMoreB\a\n" +
 	"\x05_step\"\xb0\x01\n" +
 	"\n" +
 	"UpdateJobs\x129\n" +

@@ -48,27 +48,9 @@ func (s *Service) CancelJobs(ctx context.Context, request *apiv1.CancelJobsReque
 	if err != nil {
 		return nil, err
 	}
-	response := &apiv1.CancelJobsResponse{}
-	parts := &partCounter{command: command}
-	for isFirst := true; isFirst || len(jobs.IDs)+len(jobs.Elements) > 0; isFirst = false {
-		n, m := min(len(jobs.IDs), intake.MaxIDsPerCommand), 0
-		if n < intake.MaxIDsPerCommand/2 {
-			m = min(len(jobs.Elements), entriesPerCommand)
-		}
-		result, err := s.spread(jobs.IDs[:n], jobs.Elements[:m], func(rest *logv1.Remainder) (*logv1.Result, error) {
-			return s.core.Commit(ctx, parts.next(&logv1.Command{Op: &logv1.Command_CancelJobs{CancelJobs: &logv1.CancelJobs{
-				JobIds: rest.JobIds, Elements: rest.Elements, Bookmark: rest.Bookmark,
-				Signal: request.Signal, BatchOnly: request.BatchOnly, Full: request.Full, Step: request.Step,
-				Complete: request.Complete, ExitCode: request.ExitCode, ExitSignal: request.ExitSignal, Notification: request.Notification,
-			}}}), false)
-		})
-		if err != nil {
-			return nil, err
-		}
-		response.JobIds = append(response.JobIds, result.JobIds...)
-		response.Refusals = append(response.Refusals, result.Refusals...)
-		response.Revision = result.Revision
-		jobs.IDs, jobs.Elements = jobs.IDs[n:], jobs.Elements[m:]
+	response, err := s.cancelInParts(ctx, command, request, jobs)
+	if err != nil {
+		return nil, err
 	}
 	s.explainArchived(ctx, response.Refusals)
 	return response, nil

@@ -57,7 +57,7 @@ func (s *Service) spread(ids []uint32, elements []*apiv1.ArrayElements, propose 
 		}
 		all.JobIds, all.Refusals = append(all.JobIds, result.JobIds...), append(all.Refusals, result.Refusals...)
 		all.Revision, all.RepeatedRequest = result.Revision, all.RepeatedRequest || result.RepeatedRequest
-		rest = result.Remainder
+		rest, all.HasMore = result.Remainder, all.HasMore || result.HasMore
 	}
 	return all, nil
 }

@@ -21,6 +21,7 @@ const elementsPerEntry = 2000
 type Selection struct {
 	IDs      []uint32
 	Elements []*apiv1.ArrayElements
+	IsNamed  bool                // by the filter itself, so that the selection is the same at any time
 	single   map[uint32][]uint32 // by array
 	arrays   []uint32
 }
@@ -36,7 +37,7 @@ func (s *Service) SelectJobs(ctx context.Context, filter *apiv1.JobFilter) (*Sel
 		return nil, err
 	}
 	if named := (&apiv1.JobFilter{JobIds: filter.JobIds, Elements: filter.Elements}); proto.Equal(named, filter) {
-		return &Selection{IDs: filter.JobIds, Elements: intake.SortElements(filter.Elements)}, nil
+		return &Selection{IDs: filter.JobIds, Elements: intake.SortElements(filter.Elements), IsNamed: true}, nil
 	}
 	view, err := s.core.View(ctx, nil)
 	if err != nil {
