@@ -130,6 +130,8 @@ type DialFunc func(ctx context.Context, network, address string) (net.Conn, erro
 func newSecureDialer(plain DialFunc, config *tls.Config, most int) *secureDialer {
 	config = config.Clone()
 	config.NextProtos = []string{"h2", "http/1.1"}
+	// Without a list, every hello has a second key on P-384, which no server of Muster uses and which is a quarter of its cost.
+	config.CurvePreferences = []tls.CurveID{tls.X25519MLKEM768, tls.X25519, tls.CurveP256, tls.CurveP384}
 	return &secureDialer{plain: plain, config: config, slots: make(chan struct{}, most)}
 }
 

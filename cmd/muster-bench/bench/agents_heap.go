@@ -9,9 +9,8 @@ import (
 // heapPerAgent is about three times what a simulated agent with witnesses keeps alive.
 const heapPerAgent = 2600 << 10
 
-// heapPerLightAgent lets 20,000 agents without witnesses fit into 13 GB. With less, their processes mostly collect garbage
-// during a step.
-const heapPerLightAgent = 640 << 10
+// heapPerLightAgent is for an agent without witnesses. With half of it, the processes mostly collect garbage during a step.
+const heapPerLightAgent = 1200 << 10
 
 // heapBytes returns the heap size for each of a number of agents. Together they get at most two thirds of the machine's memory.
 func heapBytes(agents int) int {

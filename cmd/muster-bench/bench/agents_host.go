@@ -128,6 +128,8 @@ type agentHost struct {
 	group *errgroup.Group
 	// sharedPort is the address of the agents without a port of their own.
 	sharedPort net.Listener
+	// relays is shared, so that handshakes take turns. All at once, they would time out on a machine that simulates thousands.
+	relays *client.Relays
 
 	mu     sync.Mutex
 	leased []hostedAgent
@@ -155,6 +157,12 @@ func HostAgents(ctx context.Context, in io.Reader, out io.Writer) error {
 	if h.sharedPort, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
 		return fmt.Errorf("open a port for the simulated agents: %w", err)
 	}
+	identity, err := h.issueIdentity(fmt.Sprintf("relays-%d", h.First))
+	if err != nil {
+		return err
+	}
+	h.relays = client.OpenRelays(identity.AnonymousTLS(rpc.RoleNode, ""))
+	defer h.relays.Close()
 	ctx, cancel := context.WithCancel(ctx)
 	h.group, ctx = errgroup.WithContext(ctx)
 	h.group.Go(h.closeConnections)
@@ -246,7 +254,7 @@ func (h *agentHost) startAgent(ctx context.Context, number int) error {
 		return err
 	}
 	if hasOwnPort {
-		h.group.Go(func() error { return unlessKilled(serveAgent(agent, identity, port)) })
+		h.group.Go(func() error { return unlessKilled(serveAgent(agent, identity, h.relays, port)) })
 	}
 	h.group.Go(func() error {
 		defer calls.Close()
@@ -273,9 +281,7 @@ func (h *agentHost) startAgent(ctx context.Context, number int) error {
 }
 
 // serveAgent serves the agent's API with its own certificate until port is closed.
-func serveAgent(agent *simulated.Agent, identity *pki.Live, port net.Listener) error {
-	relays := client.OpenRelays(identity.AnonymousTLS(rpc.RoleNode, ""))
-	defer relays.Close()
+func serveAgent(agent *simulated.Agent, identity *pki.Live, relays *client.Relays, port net.Listener) error {
 	server := &http.Server{
 		Handler: agent.Handler(identity.Roots, relays), TLSConfig: identity.ServerTLS(),
 		ReadHeaderTimeout: agentHeaderTimeout, IdleTimeout: agentIdleTimeout, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
