@@ -393,7 +393,13 @@ func TestTokenForControllersIsRefusedByEveryProcedure(t *testing.T) {
 	_, resize := client.ResizeTerminal(t.Context(), &nodev1.ResizeTerminalRequest{JobId: 1})
 	_, put := client.PutFile(t.Context(), &nodev1.PutFileRequest{JobId: 1})
 	_, usage := client.GetUsage(t.Context(), &nodev1.GetUsageRequest{JobId: 1})
+	relayed, fanOut := client.FanOut(t.Context(), &nodev1.FanOutRequest{})
+	if fanOut == nil {
+		defer relayed.Close()
+		_, fanOut = relayed.Receive()
+	}
 	errs := map[string]error{
+		"FanOut":     fanOut,
 		"ReadOutput": g.err, "WriteInput": write, "Status": status, "ResizeTerminal": resize, "PutFile": put, "GetUsage": usage,
 	}
 	methods := nodev1.File_muster_node_v1_node_proto.Services().ByName("NodeService").Methods()

@@ -30,6 +30,7 @@ type RecoveryKey struct {
 
 // NewRecoveryKey generates a key.
 func NewRecoveryKey() (*RecoveryKey, error) {
+	//lint:ignore SA1019 Controllers of 0.12.0 accept only an X25519 recipient.
 	identity, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, fmt.Errorf("generate a recovery key: %w", err)

@@ -79,6 +79,7 @@ func sectionsOf(manifest Manifest, source Source) ([]section, error) {
 }
 
 func writeArchive(w io.Writer, header Header, sections []section, key *apiv1.BackupKey) error {
+	//lint:ignore SA1019 Stored recovery keys are X25519.
 	recipient, err := age.ParseX25519Recipient(key.GetRecipient())
 	if err != nil {
 		return errors.New("the public half of the recovery key is not an age X25519 recipient")

@@ -56,6 +56,7 @@ func breakRelays(t *testing.T, nodes, width int) {
 		c.Eventually(cluster.Slack(time.Minute), what, func() bool { return len(countLines(output()[before:])) == nodes })
 	}
 	awaitAllRanks("every rank prints")
+	expectPMITree(t, c, job, width)
 
 	top := steptree.Run{End: nodes}.Split(width)
 	lower := steptree.Run{First: top[0].First + 1, End: top[0].End}.Split(width)
@@ -81,6 +82,16 @@ func breakRelays(t *testing.T, nodes, width int) {
 	}
 	if unusable := c.Must(c.Dir, "sinfo", "-h", "-t", "down,drain", "-o", "%N"); unusable != "" {
 		t.Errorf("these nodes were blamed: %s", unusable)
+	}
+}
+
+func expectPMITree(t *testing.T, c *cluster.Cluster, job string, width int) {
+	id, err := strconv.ParseUint(job, 10, 32)
+	fatal.On(t, err)
+	answer, err := c.Client().Jobs().GetStep(t.Context(), &apiv1.GetStepRequest{JobId: uint32(id)})
+	fatal.On(t, err)
+	if prepared := answer.Step.Prepared; len(prepared) == 0 || int(prepared[0].PmiWidth) != width {
+		t.Fatalf("the step has no PMI tree of width %d: %v", width, prepared)
 	}
 }
 
