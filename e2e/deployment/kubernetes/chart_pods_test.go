@@ -144,6 +144,7 @@ func TestChartFitsItsPodsToASite(t *testing.T) {
 		c.Kubectl(t, "label", "namespace", "hpc", "pod-security.kubernetes.io/enforce=baseline")
 		c.Apply(t, "hpc", "{apiVersion: v1, kind: ServiceAccount, metadata: {name: admitted}}")
 		admit := func(template corev1.PodTemplateSpec) error {
+			//lint:ignore SA1019 The API server fills this field in.
 			template.Spec.ServiceAccountName, template.Spec.DeprecatedServiceAccount = "admitted", ""
 			if len(volumesNamed(template, "state")) == 0 { // A StatefulSet adds it.
 				template.Spec.Volumes = append(template.Spec.Volumes, corev1.Volume{Name: "state"})

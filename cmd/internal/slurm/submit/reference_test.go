@@ -32,7 +32,7 @@ The options of 'sbatch', 'srun', 'salloc', 'muster submit' ("submit") and 'muste
   The command line overrides variables, which override '#SBATCH' directives.
 - **Per.** In a heterogeneous job ('sbatch A : B'), an option marked "job" may differ between components. In a
   heterogeneous step ('srun A : B'), one marked "step" may differ between parts. Give all others first.
-- **Derived values.** The Slurm commands raise '--nodes' to the length of '--nodelist', lower it to '--ntasks', and
+- **Derived values.** The Slurm commands set a missing '--nodes' to the length of '--nodelist', lower it to '--ntasks', and
   let '--ntasks' override '--ntasks-per-node'. The 'muster' commands send the numbers as given.
 - **The 'muster' commands** read neither variables nor directives. Where they have their own name for an option, they accept the Slurm name too.
   Their switches take '=true' and '=false'; all their other options need a value.

@@ -129,9 +129,13 @@ func (c *idleCluster) remedy(q *fitQuery) string {
 		trials--
 		return trials >= 0 && c.ask(q, changed).Code == sched.None
 	}
+	request := q.request
+	if request.Tasks == request.TasksPerNode*request.NodesMin { // sbatch has derived it, and would do so again after any change.
+		request.Tasks = 0
+	}
 	var found []string
 	for _, restriction := range restrictions {
-		changed := q.request
+		changed := request
 		if restriction.remove(&changed) && fits(changed) {
 			found = append(found, restriction.advice)
 		}
@@ -145,7 +149,7 @@ func (c *idleCluster) remedy(q *fitQuery) string {
 		if len(found) >= maxRemedies || q.request.Contiguous {
 			break
 		}
-		if advice := option.advise(q.request, fits); advice != "" {
+		if advice := option.advise(request, fits); advice != "" {
 			found = append(found, advice)
 		}
 	}
