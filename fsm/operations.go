@@ -25,6 +25,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/parts/progress"
 	"github.com/muster-hpc/muster/fsm/parts/reports"
 	"github.com/muster-hpc/muster/fsm/parts/restore"
+	"github.com/muster-hpc/muster/fsm/parts/services"
 	"github.com/muster-hpc/muster/fsm/parts/submit"
 	"github.com/muster-hpc/muster/fsm/parts/updates"
 	"github.com/muster-hpc/muster/fsm/records"
@@ -70,6 +71,7 @@ var operations = map[protoreflect.Name]operation{
 	"replace_nodes":   {apply: method((*launch.Manager).ReplaceNodes), callers: controllers},
 	"observe_attempt": {apply: method((*launch.Manager).ObserveAttempt), callers: controllers},
 	"review_attempt":  {apply: method((*progress.Manager).ReviewAttempt), callers: controllers},
+	"review_roles":    {apply: method((*services.Manager).ReviewRoles), callers: controllers},
 	"review_run":      {apply: method((*launch.Manager).ReviewRun), callers: controllers},
 	"start_step":      {apply: method((*launch.Manager).StartStep), callers: controllers},
 	"end_step":        {apply: method((*launch.Manager).EndStep), callers: controllers},
@@ -136,7 +138,7 @@ func method[R any, M proto.Message](apply func(R, M) *logv1.Result) handler {
 }
 
 func receiverIn[R any](m *Machine) R {
-	for _, candidate := range [...]any{m.submit, m.reports, m.launch, m.updates, m.nodes, m.progress, m.devices, m.power, m.restore, m.depend, m} {
+	for _, candidate := range [...]any{m.submit, m.reports, m.launch, m.updates, m.nodes, m.progress, m.devices, m.power, m.restore, m.depend, m.services, m} {
 		if receiver, ok := candidate.(R); ok {
 			return receiver
 		}

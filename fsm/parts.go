@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/parts/progress"
 	"github.com/muster-hpc/muster/fsm/parts/reports"
 	"github.com/muster-hpc/muster/fsm/parts/restore"
+	"github.com/muster-hpc/muster/fsm/parts/services"
 	"github.com/muster-hpc/muster/fsm/parts/store"
 	"github.com/muster-hpc/muster/fsm/parts/submit"
 	"github.com/muster-hpc/muster/fsm/parts/updates"
@@ -34,6 +35,7 @@ type parts struct {
 	blame    *blame.Manager
 	attempts *attempts.Manager
 	failures *failures.Manager
+	services *services.Manager
 	progress *progress.Manager
 	nodes    *nodes.Manager
 	power    *power.Manager
@@ -53,20 +55,21 @@ func newParts(s *state.State) parts {
 	p.blame = &blame.Manager{Store: p.store}
 	p.attempts = &attempts.Manager{Store: p.store, Devices: p.devices, Notices: p.notices, Depend: p.depend, Outcome: p.outcome, Blame: p.blame}
 	p.failures = &failures.Manager{Store: p.store, Devices: p.devices, Notices: p.notices, Blame: p.blame, Attempts: p.attempts}
+	p.services = &services.Manager{Store: p.store, Attempts: p.attempts, Failures: p.failures}
 	p.progress = &progress.Manager{Store: p.store, Notices: p.notices, Submit: p.submit, Outcome: p.outcome, Attempts: p.attempts, Failures: p.failures}
 	p.nodes = &nodes.Manager{Store: p.store, Devices: p.devices, Notices: p.notices, Blame: p.blame, Attempts: p.attempts}
 	p.power = &power.Manager{Store: p.store, Devices: p.devices, Blame: p.blame, Nodes: p.nodes}
 	p.launch = &launch.Manager{
 		Store: p.store, Devices: p.devices, Notices: p.notices, Depend: p.depend,
-		Blame: p.blame, Attempts: p.attempts, Failures: p.failures, Progress: p.progress,
+		Blame: p.blame, Attempts: p.attempts, Failures: p.failures, Services: p.services, Progress: p.progress,
 	}
 	p.updates = &updates.Manager{
 		Store: p.store, Devices: p.devices, Notices: p.notices, Depend: p.depend,
-		Submit: p.submit, Attempts: p.attempts, Failures: p.failures, Progress: p.progress,
+		Submit: p.submit, Attempts: p.attempts, Failures: p.failures, Services: p.services, Progress: p.progress,
 	}
 	p.reports = &reports.Manager{
 		Store: p.store, Devices: p.devices, Notices: p.notices, Outcome: p.outcome,
-		Blame: p.blame, Attempts: p.attempts, Failures: p.failures, Progress: p.progress,
+		Blame: p.blame, Attempts: p.attempts, Failures: p.failures, Services: p.services, Progress: p.progress,
 	}
 	p.restore = &restore.Manager{
 		Store: p.store, Devices: p.devices, Depend: p.depend, Outcome: p.outcome,
@@ -76,6 +79,7 @@ func newParts(s *state.State) parts {
 	// These are all the calls from a part to a later one.
 	p.depend.Evaluations = p.submit
 	p.attempts.Diagnoser = p.failures
+	p.attempts.Roles = p.services
 	p.nodes.Pools = p.power
 	p.store.Observers = store.Observers{
 		JobChanged: p.depend.JobChanged,
@@ -89,6 +93,7 @@ func newParts(s *state.State) parts {
 // what a log means: each step may add to the queues of the later ones.
 func (p *parts) settle(standIns []*apiv1.Job) {
 	p.failures.ReviewDiagnoses()
+	p.services.Review()
 	p.depend.ReleaseWaiting()
 	archive.RemoveStandIns(p.store.Tx, standIns)
 	p.devices.ReleaseUnusableKept()
@@ -97,4 +102,5 @@ func (p *parts) settle(standIns []*apiv1.Job) {
 	p.power.ReleaseDueNodes()
 	p.nodes.IssueReboots()
 	p.nodes.PostponeRepairs()
+	p.services.Forget()
 }

@@ -64,6 +64,7 @@ var table = map[string]Rule{
 	apiv1connect.JobServiceListJobsProcedure:       anybody,
 	apiv1connect.JobServiceWatchJobsProcedure:      anybody,
 	apiv1connect.JobServiceCreateStepProcedure:     {Kinds: users.Kinds, Finer: "owner of the job: Apply"},
+	apiv1connect.JobServiceGetRolesProcedure:       anybody,
 	apiv1connect.JobServiceGetStepProcedure:        anybody,
 	apiv1connect.JobServicePublishOutputsProcedure: {Kinds: users.Kinds, Finer: "owner of the job: Apply"},
 	apiv1connect.JobServiceGetOutputsProcedure:     {Kinds: users.Kinds, Finer: "owner of the job or operator: GetOutputs"},

@@ -13,6 +13,17 @@ type Extension struct {
 	Add int
 	// Refills is set if they replace spares that the job has lost. Those come ahead of the queue.
 	Refills bool
+	// Growth may be nil. It is served only in a pass that replaces none of the job's nodes.
+	Growth *Growth
+}
+
+// Growth asks for more nodes like those of a component: from the job's spares, or else free ones.
+type Growth struct {
+	Component uint32
+	// Groups is the most groups of nodes that are wanted. Only whole groups are given.
+	Groups, GroupSize int
+	// IsUrgent is set if they take over from drained nodes. They then come ahead of the queue, and otherwise behind it.
+	IsUrgent bool
 }
 
 // Extended is the answer to an Extension.
@@ -20,6 +31,8 @@ type Extended struct {
 	// Replaced are the nodes for which Nodes.Groups has a replacement, in the same order. Nodes.Spares are the spares to add.
 	Replaced []NodeID
 	Nodes    Placement
+	// IsGrowth is set if Nodes.Groups serve Extension.Growth instead.
+	IsGrowth bool
 }
 
 // SetExtensions gives the next pass the requests of running jobs.
@@ -77,7 +90,10 @@ func (e *extender) replaceNodes() {
 func (e *extender) addSpares(refills bool) {
 	for i := range e.requests {
 		request := &e.requests[i]
-		if request.Add == 0 || len(request.Leave) > 0 || request.Refills != refills {
+		if request.Growth != nil && request.Growth.IsUrgent == refills {
+			e.grow(request)
+		}
+		if request.Add == 0 || request.Growth != nil || len(request.Leave) > 0 || request.Refills != refills {
 			continue
 		}
 		q := &query{place: endOfQueue}
@@ -92,6 +108,33 @@ func (e *extender) addSpares(refills bool) {
 		rep.spares = nil
 		rep.addSpares(shares, request.Add)
 		e.answer(nil, rep.placement(nil))
+	}
+}
+
+func (e *extender) grow(request *Extension) {
+	growth, q := request.Growth, &query{place: endOfQueue}
+	if growth.IsUrgent {
+		q = &query{restarting: true}
+	}
+	if slices.ContainsFunc(e.decisions.Extended, func(found Extended) bool { return found.Nodes.Job == request.Job.ID }) {
+		return
+	}
+	rep, shares := e.newReplacer(request, q)
+	like := slices.IndexFunc(shares, func(g Group) bool { return g.Component == growth.Component })
+	if rep == nil || like < 0 {
+		return
+	}
+	var added []Group
+	for len(added) < growth.Groups*growth.GroupSize {
+		g, isFound := rep.takeLike(&shares[like])
+		if !isFound {
+			break
+		}
+		added = append(added, g)
+	}
+	if added = added[:len(added)-len(added)%growth.GroupSize]; len(added) > 0 {
+		rep.spares = nil
+		e.decisions.Extended = append(e.decisions.Extended, Extended{Nodes: rep.placement(added), IsGrowth: true})
 	}
 }
 

@@ -351,6 +351,11 @@ func (r *replacer) replace(lost *Group) (Group, bool) {
 	if r.isRequired(lost) {
 		return Group{}, false
 	}
+	return r.takeLike(lost)
+}
+
+// takeLike takes a spare, or else a free node, that can stand in for a share.
+func (r *replacer) takeLike(lost *Group) (Group, bool) {
 	i := r.bestSpare(lost)
 	if i < 0 {
 		return r.takeFreeNode(lost, true)

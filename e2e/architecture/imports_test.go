@@ -83,6 +83,7 @@ var rules = []rule{
 	{"proto/dependency", []string{"proto/muster/api"}},
 	{"proto/inventory", []string{"proto/muster/api", "proto/notation"}},
 	{"proto/roles", []string{"proto/muster/api"}},
+	{"proto/jobroles", []string{"proto/muster/api"}},
 	{"proto/containerspec", []string{"proto/muster/api", "proto/imageref"}},
 	{"proto/jobmail", []string{"proto/muster/api"}},
 	{"proto/adoption", []string{"proto/muster/api", "proto/outage"}},

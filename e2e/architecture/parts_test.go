@@ -7,7 +7,7 @@ import (
 )
 
 // machineParts are the packages of fsm/parts, in the order of fsm/README.md.
-var machineParts = strings.Fields("store devices notices depend submit outcome blame attempts failures progress nodes power " +
+var machineParts = strings.Fields("store devices notices depend submit outcome blame attempts failures services progress nodes power " +
 	"launch updates reports restore")
 
 func TestPartsOfTheStateMachineImportOneWay(t *testing.T) {

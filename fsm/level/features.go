@@ -423,4 +423,6 @@ const (
 	StepTrees = 13
 	// PackedLaunches keeps the commands that place, start and adopt a job of thousands of nodes within one log entry.
 	PackedLaunches = 13
+	// JobRoles gives the components of a job readiness, addresses and restarts of their own.
+	JobRoles = 13
 )

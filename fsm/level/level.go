@@ -90,6 +90,7 @@ var operationLevels = map[protoreflect.Name]uint32{
 	"review_run": ContinuedRuns,
 
 	"resolve_dependencies": BoundedEntries,
+	"review_roles":         JobRoles,
 }
 
 var fieldLevels = map[protoreflect.FullName]uint32{
@@ -701,6 +702,17 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.log.v1.PackedPorts.pmi_ports":       PackedLaunches,
 	"muster.log.v1.AdoptAttempt.omits_prepared": PackedLaunches,
 	"muster.log.v1.AdoptAttempt.group_of_node":  PackedLaunches,
+
+	"muster.api.v1.JobSpec.roles":                     JobRoles,
+	"muster.api.v1.JobStatus.services_ready":          JobRoles,
+	"muster.api.v1.Attempt.roles":                     JobRoles,
+	"muster.api.v1.NodeChange.CAUSE_ADDED":            JobRoles,
+	"muster.api.v1.StepSpec.role":                     JobRoles,
+	"muster.api.v1.UpdateJobRequest.role":             JobRoles,
+	"muster.api.v1.DEPENDENCY_KIND_AFTER_READY":       JobRoles,
+	"muster.api.v1.DEPENDENCY_KIND_AFTER_EVALUATIONS": JobRoles,
+	"muster.log.v1.TaskReport.readiness":              JobRoles,
+	"muster.log.v1.ReplaceNodes.grown_role":           JobRoles,
 
 	"muster.api.v1.ProgressSample.loss_femtos": TrueFigures,
 	"muster.api.v1.LossRange.lowest_femtos":    TrueFigures,

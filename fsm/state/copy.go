@@ -101,6 +101,7 @@ func copyJobStatusInto(to, from *apiv1.JobStatus) {
 		EvaluatedJobId:        from.EvaluatedJobId,
 		FailedNode:            from.FailedNode,
 		InputsWithheld:        from.InputsWithheld,
+		ServicesReady:         from.ServicesReady,
 	}
 }
 
@@ -162,6 +163,7 @@ func copyJobSpecInto(to, from *apiv1.JobSpec) {
 		SiteFactor:              from.SiteFactor,
 		ComponentContainers:     from.ComponentContainers,
 		Evaluation:              from.Evaluation,
+		Roles:                   from.Roles,
 	}
 }
 
@@ -239,6 +241,7 @@ func CopyAttempt(from *apiv1.Attempt) *apiv1.Attempt {
 		IsSelfRequeued:       from.IsSelfRequeued,
 		EvaluatedReplaced:    from.EvaluatedReplaced,
 		NoticeSight:          from.NoticeSight,
+		Roles:                from.Roles,
 	}
 }
 

@@ -35,6 +35,7 @@ func IsForwarded(procedure string) bool {
 		apiv1connect.JobServiceListJobsProcedure,
 		apiv1connect.JobServiceCreateStepProcedure,
 		apiv1connect.JobServiceGetStepProcedure,
+		apiv1connect.JobServiceGetRolesProcedure,
 		apiv1connect.JobServicePublishOutputsProcedure,
 		apiv1connect.JobServiceGetOutputsProcedure,
 		apiv1connect.ClusterServiceListNodesProcedure,

@@ -64,6 +64,8 @@ func (u *unary) Send(msg any) error {
 	switch request := msg.(type) {
 	case *apiv1.GetStepRequest:
 		u.wait = time.Duration(request.WaitEndMs) * time.Millisecond
+	case *apiv1.GetRolesRequest:
+		u.wait = time.Duration(request.WaitMs) * time.Millisecond
 	case *apiv1.ReadLogRequest:
 		u.wait = time.Duration(request.WaitS) * time.Second
 	case *apiv1.WaitJobRequest:

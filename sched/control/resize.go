@@ -60,6 +60,8 @@ type runningJob struct {
 	leaving []sched.NodeID
 	// replacesInPlace is set if those join the running attempt.
 	replacesInPlace bool
+	// roles is what the job's roles need.
+	roles roleNeeds
 }
 
 // isDue reports whether a pass must run for the sake of running jobs.
@@ -86,7 +88,7 @@ func (r *resizer) beginPass(v *fsm.View, m *mirror.Mirror, at time.Time) {
 		if (looks || mayHaveFreedNodes && j.refillsSpares()) && !m.IsPartial() {
 			missing = j.missingSpares()
 		}
-		if len(j.leaving) > 0 || missing > 0 {
+		if len(j.leaving) > 0 || missing > 0 || j.roles.growth != nil {
 			extensions = append(extensions, j.extension(m, missing))
 		}
 	}
@@ -135,6 +137,9 @@ func newRunningJob(v *fsm.View, id uint32, at time.Time) *runningJob {
 	}
 	j := &runningJob{view: v, job: job, attempt: a, at: at}
 	nodes, leavesDrained := shape.Nodes(a.Placement), j.movesOffDrainedNodes()
+	if len(job.Spec.Roles) > 0 && j.lookAtRoles(leavesDrained) {
+		return j
+	}
 	if j.groupSize() > 0 && !leavesDrained && (!j.isReported(nodes[0]) || len(a.Membership.GetVacant()) > 0) {
 		j.leaving, j.replacesInPlace = j.findSlotsToFill(), true
 		return j
@@ -210,7 +215,7 @@ func (j *runningJob) refillsSpares() bool {
 
 func (j *runningJob) extension(m *mirror.Mirror, add int) sched.Extension {
 	e := sched.Extension{Replacement: *mirror.Replacement(j.view, j.job, j.attempt), Add: add, Refills: j.refillsSpares()}
-	e.Leave, e.Vacated = j.leaving, vacatedNodes(j.attempt)
+	e.Leave, e.Vacated, e.Growth = j.leaving, vacatedNodes(j.attempt), j.roles.growth
 	if launch.Waits(j.view, j.job.Id) {
 		m.SetRightToPreempt(j.job, &e.Job)
 	}
@@ -222,6 +227,9 @@ func (j *runningJob) extension(m *mirror.Mirror, add int) sched.Extension {
 
 // nextCommand returns nil if the job has what it wants, or must wait for nodes.
 func (j *runningJob) nextCommand(found sched.Extended) *logv1.Command {
+	if command := j.commandForRoles(found); command != nil {
+		return command
+	}
 	if j.replacesInPlace && len(j.leaving) > 0 {
 		return j.replaceNodes(found)
 	}

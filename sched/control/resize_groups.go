@@ -76,7 +76,7 @@ func (j *runningJob) replaceNodes(found sched.Extended) *logv1.Command {
 	for _, id := range slices.Concat(found.Replaced, unreplaced) {
 		replace.Leaving = append(replace.Leaving, uint32(id))
 	}
-	if len(replace.Leaving) == 0 {
+	if len(replace.Leaving) == 0 && j.groupSize() > 0 {
 		replace.Leaving, replace.Moving = j.findMoves()
 	}
 	if len(replace.Leaving) == 0 {

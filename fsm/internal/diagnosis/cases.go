@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -74,6 +75,9 @@ func OfAttempt(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) Case {
 	}
 	if c.HasStarted && v.Level() >= level.OutlastedOutages {
 		c.describeStart(v, job, a)
+	}
+	if jobroles.HasOnlyServices(job.Spec) {
+		c.describeService(v, a)
 	}
 	return c
 }

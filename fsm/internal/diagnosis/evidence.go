@@ -150,7 +150,7 @@ func passesOnStop(v *state.View, script *apiv1.Step, first *apiv1.ProgramError) 
 	if v.Level() < level.OwnEvidence || script.Id != state.BatchStep || firsterrors.IsCause(first) {
 		return false
 	}
-	last := v.LastStep(script.JobId, script.Attempt)
+	last := records.LastWorkStep(v, script.JobId, script.Attempt)
 	wasStopped := last.GetEndOrderTime() != nil || last.GetState() == apiv1.StepState_STEP_STATE_TIMEOUT
 	return wasStopped && last.EndTime.GetSeconds()+scriptExitS >= script.FirstFailure.Time.GetSeconds()
 }

@@ -86,6 +86,7 @@ type Case struct {
 	WasSuspect map[string]bool
 	History
 	Circumstances
+	RoleFacts
 }
 
 // History is what earlier diagnoses of the same job have found.

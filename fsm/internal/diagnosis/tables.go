@@ -40,6 +40,8 @@ var causes = []row{
 
 // actions choose what follows.
 var actions = []row{
+	{(*inquiry).isServiceReplica, (*inquiry).restartService},
+	{(*inquiry).isTrainingReplica, (*inquiry).restartTrainingAlone},
 	{(*inquiry).hasClusterExitRule, (*inquiry).followClusterExitRule},
 	{(*inquiry).hasRuleToStop, (*inquiry).stopByRule},
 	{(*inquiry).isNotTheJobsFailure, (*inquiry).restartUncounted},
@@ -48,6 +50,7 @@ var actions = []row{
 	{(*inquiry).hasUsedAllTries, (*inquiry).stopAfterTries},
 	{(*inquiry).mayLeaveNamedNodes, (*inquiry).leaveNamedNodes},
 	{(*inquiry).blamesNewNode, (*inquiry).restartExcused},
+	{(*inquiry).isServiceJob, (*inquiry).restartServiceJob},
 	{(*inquiry).isLastGroupToFail, (*inquiry).endAllGroups},
 	{(*inquiry).hasFailedPairs, (*inquiry).replaceFailedPairs},
 	{(*inquiry).failsAsGate, (*inquiry).stopAtGate},

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
@@ -60,7 +61,7 @@ func Check(tx txn.Tx, job *apiv1.Job, a *apiv1.Attempt, r *apiv1.RestartRequest)
 // ChooseStep returns the step that most likely trains: the latest of the largest that run, or else the script.
 func ChooseStep(v *state.View, script *apiv1.Step) *apiv1.Step {
 	chosen := script
-	for step := range v.LiveSteps(script.JobId, script.Attempt) {
+	for step := range records.WithoutServices(v, v.LiveSteps(script.JobId, script.Attempt)) {
 		isRunning := step.StartTime != nil && !step.Ending
 		if isRunning && step.Id != script.Id && step.NumTasks >= chosen.NumTasks {
 			chosen = step

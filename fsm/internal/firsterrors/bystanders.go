@@ -5,7 +5,9 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
+	"github.com/muster-hpc/muster/fsm/rolestate"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -17,6 +19,7 @@ const lateSignS = 5
 // Bystanders tells such steps of one attempt. The zero value knows none.
 type Bystanders struct {
 	isKnown bool
+	spec    *apiv1.JobSpec
 	// lastSignS is the attempt's last sign of progress.
 	lastSignS int64
 	script    *apiv1.Step
@@ -32,10 +35,10 @@ func FindBystanders(v *state.View, a *apiv1.Attempt) (b Bystanders) {
 		return b
 	}
 	b.isKnown, b.lastSignS = true, a.Watch.GetLastSignTime().GetSeconds()
-	b.script = v.Step(a.JobId, a.Number, state.BatchStep)
+	b.spec, b.script = v.Job(a.JobId).Spec, v.Step(a.JobId, a.Number, state.BatchStep)
 	for step := range v.AttemptSteps(a.JobId, a.Number) {
 		switch {
-		case step.Id == state.BatchStep:
+		case step.Id == state.BatchStep || jobroles.IsServiceStep(b.spec, step.Spec):
 		case b.wasStopped(step):
 			if step.FirstError != nil {
 				b.farewells = append(b.farewells, step.FirstError.Fingerprint)
@@ -53,6 +56,9 @@ func (b Bystanders) Has(step *apiv1.Step) bool {
 		return false
 	}
 	hasGroupRestarted := step.Diagnosis.GetAction() == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE
+	if jobroles.IsServiceStep(b.spec, step.Spec) { // A server logs errors that it survives.
+		return hasGroupRestarted || !rolestate.HasFailed(b.spec, step) || step.FirstFailure == nil
+	}
 	return hasGroupRestarted || b.wasStopped(step) || b.isOutlived(step, b.lastCrashed) || b.isOutlived(step, b.script)
 }
 

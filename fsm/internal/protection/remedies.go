@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/proto/frameworks"
 )
 
@@ -40,7 +41,7 @@ func (e *evidence) findFramework() frameworks.Remedies {
 		return plainLoop
 	}
 	for _, f := range frameworks.All {
-		for step := range e.view.LiveSteps(e.job.Id, e.job.Status.Attempt) {
+		for step := range records.WithoutServices(e.view, e.view.LiveSteps(e.job.Id, e.job.Status.Attempt)) {
 			if f.Word != "" && slices.ContainsFunc(step.Spec.GetArgs(), func(arg string) bool { return strings.Contains(arg, f.Word) }) {
 				return f.Remedies
 			}

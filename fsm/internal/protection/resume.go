@@ -125,7 +125,7 @@ func (e *evidence) isCommitted(p *apiv1.ResumePoint) bool {
 
 // runsOtherTraining reports whether an attempt's steps may be those of a training that its resume point is not for.
 func (e *evidence) runsOtherTraining(a *apiv1.Attempt) bool {
-	for step := range e.view.AttemptSteps(a.JobId, a.Number) {
+	for step := range records.WithoutServices(e.view, e.view.AttemptSteps(a.JobId, a.Number)) {
 		if step.Resume != nil {
 			return true
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -61,7 +62,7 @@ func goesOnByOtherCounter(v *state.View, a *apiv1.Attempt, named *apiv1.ResumePo
 
 // runsOtherTraining reports whether the reported steps may be those of a training that the resume point is not for.
 func runsOtherTraining(v *state.View, a *apiv1.Attempt) bool {
-	for step := range v.LiveSteps(a.JobId, a.Number) {
+	for step := range records.WithoutServices(v, v.LiveSteps(a.JobId, a.Number)) {
 		if step.Resume != nil {
 			return true
 		}

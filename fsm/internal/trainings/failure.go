@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
@@ -31,7 +32,7 @@ func IsScript(spec *apiv1.JobSpec) bool {
 // FindCrashedLast returns an attempt's failed training, or else its last step if that has diverged or a task of it has failed by
 // itself; otherwise nil.
 func FindCrashedLast(v *state.View, a *apiv1.Attempt) *apiv1.Step {
-	last := v.LastStep(a.JobId, a.Number)
+	last := records.LastWorkStep(v, a.JobId, a.Number)
 	isOwnError := func(x *apiv1.TaskExit) bool { return !x.EndedBySupervisor && isOtherError(x) }
 	if last.GetDivergence() == nil && !slices.ContainsFunc(last.GetExits(), isOwnError) {
 		last = nil

@@ -49,7 +49,7 @@ func newStep(v *state.View, a *apiv1.Attempt, record *apiv1.Step) *step {
 
 // stepsOf returns the steps of an attempt in the order of their creation, without the script.
 func stepsOf(v *state.View, a *apiv1.Attempt) []*step {
-	all := slices.DeleteFunc(slices.Collect(v.AttemptSteps(a.JobId, a.Number)), func(s *apiv1.Step) bool {
+	all := slices.DeleteFunc(slices.Collect(records.WithoutServices(v, v.AttemptSteps(a.JobId, a.Number))), func(s *apiv1.Step) bool {
 		return s.Id == state.BatchStep
 	})
 	var steps []*step

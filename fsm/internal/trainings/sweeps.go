@@ -64,7 +64,7 @@ func (s *step) repeats(v *state.View, before *apiv1.Attempt, d Divergence) bool 
 
 // HasDroppedTrial reports whether a step of an attempt was killed for diverging.
 func HasDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
-	for step := range v.AttemptSteps(a.JobId, a.Number) {
+	for step := range records.WithoutServices(v, v.AttemptSteps(a.JobId, a.Number)) {
 		if step.Divergence != nil {
 			return true
 		}
@@ -110,7 +110,7 @@ func ListDroppedTrials(v *state.View, a *apiv1.Attempt) (trials []DroppedTrial) 
 
 // RetriesDroppedTrial reports whether an attempt's latest step repeats one that was killed for diverging in the last attempt that trained.
 func RetriesDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
-	before, last := FindLastTrained(v, v.Attempt(a.JobId, a.Number-1)), v.LastStep(a.JobId, a.Number)
+	before, last := FindLastTrained(v, v.Attempt(a.JobId, a.Number-1)), records.LastWorkStep(v, a.JobId, a.Number)
 	if before == nil || last == nil || last.Id == state.BatchStep {
 		return false
 	}
@@ -179,7 +179,7 @@ func findPrinter(steps []*step, bad *apiv1.BadOutput, at *timestamppb.Timestamp)
 // training, or has succeeded with other trials. It then concerns the whole attempt.
 func FindLastDivergence(v *state.View, a *apiv1.Attempt, hasSucceeded bool) *apiv1.BadOutput {
 	var last *apiv1.Step
-	for s := range v.AttemptSteps(a.JobId, a.Number) {
+	for s := range records.WithoutServices(v, v.AttemptSteps(a.JobId, a.Number)) {
 		if s.Divergence != nil {
 			last = s
 		}

@@ -87,7 +87,7 @@ func (m *Manager) Finish(a *apiv1.Attempt, e outcome.Ending) {
 	}
 	m.ChangeJob(job, func(s *apiv1.JobStatus) {
 		s.Completing, s.Suspension, s.Observations = true, next.Suspension, nil
-		s.ExitCode, s.ExitSignal = e.Exit.Code, e.Exit.Signal
+		s.ExitCode, s.ExitSignal, s.ServicesReady = e.Exit.Code, e.Exit.Signal, false
 		m.ShowOutcome(s, next, e, f, reason)
 	})
 	if e.Class == records.ClassLaunch && !e.UsersFault && e.FaultNode != 0 && !records.IsUnprepared(a, e.FaultNode) {

@@ -3,9 +3,12 @@ package attempts
 import (
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/muster-hpc/muster/fsm/parts/notices"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/recovery"
+	"github.com/muster-hpc/muster/fsm/rolestate"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -38,6 +41,9 @@ func AwaitsFormerHolder(a *apiv1.Attempt, step *apiv1.Step) bool {
 // MayVacate reports whether an attempt goes on while one of its nodes is replaced. The first node runs the script, and some other
 // group must be whole.
 func (m *Manager) MayVacate(a *apiv1.Attempt, node uint32) bool {
+	if len(m.State.Job(a.JobId).Spec.Roles) > 0 {
+		return rolestate.MayVacate(m.View(), a, node)
+	}
 	size := records.GroupSizeOf(m.State.Job(a.JobId))
 	if size == 0 || a.State != records.AttemptRunning {
 		return false
@@ -52,6 +58,39 @@ func (m *Manager) MayVacate(a *apiv1.Attempt, node uint32) bool {
 		}
 	}
 	return false
+}
+
+// MayMove is MayVacate for a node that still works. A role that trains gets a notice instead, and so the time to save.
+func (m *Manager) MayMove(a *apiv1.Attempt, node uint32) bool {
+	if len(m.State.Job(a.JobId).Spec.Roles) > 0 {
+		return rolestate.MayMove(m.View(), a, node)
+	}
+	return m.MayVacate(a, node)
+}
+
+// MoveSlots gives a copy of an attempt a placement with more or fewer slots. What refers to a slot by its position follows it.
+func MoveSlots(next *apiv1.Attempt, placement *apiv1.Placement) {
+	before, after := records.NodesOf(next.Placement), records.IndexesOf(records.SlotsOf(placement))
+	moved := func(slot *uint32) *uint32 {
+		if slot == nil || int(*slot) >= len(before) {
+			return nil
+		}
+		if index, stays := after[before[*slot]]; stays {
+			return new(uint32(index))
+		}
+		return nil
+	}
+	next.Placement, next.Leftovers, next.Membership.Changes = placement, slices.Clone(next.Leftovers), slices.Clone(next.Membership.Changes)
+	for i, l := range next.Leftovers {
+		next.Leftovers[i] = proto.CloneOf(l)
+		next.Leftovers[i].Slot = moved(l.Slot)
+	}
+	for i, c := range next.Membership.Changes {
+		if c.Slot != nil {
+			next.Membership.Changes[i] = proto.CloneOf(c)
+			next.Membership.Changes[i].Slot = moved(c.Slot)
+		}
+	}
 }
 
 // replacesFailedNode is MayVacate within the job's budget for hardware failures.

@@ -19,6 +19,7 @@ type Manager struct {
 	Outcome   *outcome.Manager
 	Blame     *blame.Manager
 	Diagnoser Diagnoser
+	Roles     RoleReviewer
 
 	drafts drafts
 }
@@ -35,4 +36,9 @@ type Diagnoser interface {
 	QueueRemedyReview(a *apiv1.Attempt)
 	QueueReview(a *apiv1.Attempt)
 	TakeEvidence(a *apiv1.Attempt, node uint32, isAlive bool) *apiv1.Attempt
+}
+
+// RoleReviewer follows the steps of roles' replicas. Package services implements it.
+type RoleReviewer interface {
+	QueueReview(job, attempt uint32)
 }

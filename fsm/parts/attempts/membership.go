@@ -49,8 +49,24 @@ func (m *Manager) DropNodes(a *apiv1.Attempt, nodes []uint32, change *apiv1.Node
 	next := m.withLeftovers(a, nodes, change)
 	next.Membership.Vacant = slices.DeleteFunc(slices.Clone(next.Membership.Vacant), func(n uint32) bool { return leaves[n] })
 	next.Membership.Drains = slices.DeleteFunc(slices.Clone(next.Membership.Drains), func(d *apiv1.DrainDeadline) bool { return leaves[d.Node] })
-	next.Placement = records.PlacementOf(slices.DeleteFunc(records.SlotsOf(a.Placement), func(s records.Slot) bool { return leaves[s.Node] }))
+	rest := records.PlacementOf(slices.DeleteFunc(records.SlotsOf(a.Placement), func(s records.Slot) bool { return leaves[s.Node] }))
+	if a.Roles != nil { // Otherwise only the last slots can have been vacated.
+		MoveSlots(next, rest)
+	}
+	next.Placement = rest
 	return m.StoreMembers(next, change)
+}
+
+// ReleaseNodes takes nodes out of a running attempt. As in Slurm, the steps there end, except the other tasks of one with --no-kill.
+func (m *Manager) ReleaseNodes(a *apiv1.Attempt, leaving []uint32, message string) {
+	leaves := records.SetOf(leaving)
+	for _, step := range slices.Collect(m.State.LiveSteps(a.JobId, a.Number)) {
+		survives := step.Spec.NoKill && step.State == apiv1.StepState_STEP_STATE_RUNNING
+		if !survives && slices.ContainsFunc(step.Unreported, func(n uint32) bool { return leaves[n] }) {
+			m.OrderStepEnd(step, apiv1.StepState_STEP_STATE_CANCELLED, message)
+		}
+	}
+	m.DropNodes(a, leaving, &apiv1.NodeChange{Cause: apiv1.NodeChange_CAUSE_RELEASED, Message: message})
 }
 
 // withLeftovers returns a copy of a running attempt in which some nodes are leftovers, and which is charged up to now.

@@ -11,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/parts/outcome"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -24,7 +25,15 @@ func (m *Manager) OrderStepEnd(step *apiv1.Step, final apiv1.StepState, message 
 	next.EndSentence = cmp.Or(next.EndSentence, message)
 	m.State.PutStep(next)
 	m.TouchPlacement(next.Placement)
+	m.NoteReplicaStep(next)
 	return next
+}
+
+// NoteReplicaStep has the roles of a step's attempt reviewed, if it is the step of a replica.
+func (m *Manager) NoteReplicaStep(step *apiv1.Step) {
+	if jobroles.IsReplica(step.Spec) {
+		m.Roles.QueueReview(step.JobId, step.Attempt)
+	}
 }
 
 // abandonSteps takes a node that has nothing left of an attempt out of the attempt's steps.
@@ -59,6 +68,7 @@ func (m *Manager) LeaveStep(step *apiv1.Step, node uint32) {
 	if records.IsGroupStep(next) && m.State.Level() >= level.Diagnoses {
 		m.Diagnoser.NoteGroupStepEnded(next)
 	}
+	m.NoteReplicaStep(next)
 	m.stepOver(next, result)
 }
 
@@ -68,7 +78,8 @@ func (m *Manager) stepOver(step *apiv1.Step, r outcome.StepResult) {
 	if job.Status.Attempt != step.Attempt {
 		return
 	}
-	if s := job.Status; step.Id != state.BatchStep && (r.Exit.Code > s.DerivedExitCode || r.Exit.Signal > s.DerivedExitSignal) {
+	isWork := step.Id != state.BatchStep && !records.IsServiceStep(m.View(), step)
+	if s := job.Status; isWork && (r.Exit.Code > s.DerivedExitCode || r.Exit.Signal > s.DerivedExitSignal) {
 		job = m.ChangeJob(job, func(s *apiv1.JobStatus) {
 			s.DerivedExitCode = max(s.DerivedExitCode, r.Exit.Code)
 			s.DerivedExitSignal = max(s.DerivedExitSignal, r.Exit.Signal)

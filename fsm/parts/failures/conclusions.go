@@ -59,7 +59,7 @@ func (m *Manager) warnOfFailedLastStep(a *apiv1.Attempt) *apiv1.Attempt {
 	if spec := m.State.Job(a.JobId).Spec; trainings.IsScript(spec) && policy.ResponseTo(spec, policy.FailedStep) == policy.Warn {
 		a, _ = outcome.FailForTraining(m.Tx, a, outcome.Ending{})
 	}
-	last := m.State.LastStep(a.JobId, a.Number)
+	last := records.LastWorkStep(m.View(), a.JobId, a.Number)
 	if !trainings.HasFailed(last) || last.Divergence != nil || m.State.Job(a.JobId).Spec.Kind != apiv1.JobKind_JOB_KIND_BATCH {
 		return a
 	}

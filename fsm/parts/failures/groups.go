@@ -13,7 +13,9 @@ import (
 	"github.com/muster-hpc/muster/fsm/parts/attempts"
 	"github.com/muster-hpc/muster/fsm/parts/outcome"
 	"github.com/muster-hpc/muster/fsm/records"
+	"github.com/muster-hpc/muster/fsm/rolestate"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/policy"
@@ -51,6 +53,7 @@ func (m *Manager) StoreGroupDiagnosis(step *apiv1.Step, d *apiv1.Diagnosis) {
 	next := state.CopyStep(step)
 	next.Diagnosis, next.Revision = d, m.Revision
 	m.State.PutStep(next)
+	m.Attempts.NoteReplicaStep(next)
 }
 
 // NoteGroupStepEnded has the step of a replica group diagnosed at the end of the command.
@@ -66,6 +69,9 @@ func (m *Manager) openGroupDiagnoses() {
 		a, class := m.State.Attempt(step.JobId, step.Attempt), outcome.ClassOf(step.State)
 		if class == classOutOfMemory && m.State.Level() < level.GroupMemory {
 			class = records.ClassUserCode
+		}
+		if jobroles.IsReplica(step.Spec) {
+			class = classOfReplica(m.View(), step)
 		}
 		hasFailed := class == records.ClassHardware || class == records.ClassUserCode || class == classOutOfMemory
 		if a.State != records.AttemptRunning || !hasFailed {
@@ -85,6 +91,20 @@ func (m *Manager) openGroupDiagnoses() {
 				m.State.Touch(n.Number)
 			}
 		}
+	}
+}
+
+// classOfReplica returns the class of a replica's step that has ended; none unless that step needs a diagnosis of its own.
+func classOfReplica(v *state.View, step *apiv1.Step) apiv1.FailureClass {
+	r, position := rolestate.OfStep(v, step)
+	wasStopped := step.Diagnosis.GetAction() == records.ActionInPlace
+	switch {
+	case r == nil || wasStopped || r.ScopeOf(r.State.Replicas[position]) == jobroles.ScopeJob:
+		return apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED
+	case r.Service && step.State == apiv1.StepState_STEP_STATE_COMPLETED:
+		return records.ClassUserCode
+	default:
+		return outcome.ClassOf(step.State)
 	}
 }
 
@@ -115,19 +135,26 @@ func (m *Manager) concludeGroupDiagnosis(step *apiv1.Step) {
 			more = append(more, diagnosis.OfConditions(n, h.CPUs, h.GPUs))
 		}
 	}
-	c := diagnosis.OfGroup(m.View(), step, diagnosis.With(step.Diagnosis, more...))
-	c.Permit = permit.For(m.Tx, a)
+	caseOfStep, isReplica := diagnosis.OfGroup, jobroles.IsReplica(step.Spec)
+	if isReplica {
+		caseOfStep = diagnosis.OfReplica
+	}
+	c := caseOfStep(m.View(), step, diagnosis.With(step.Diagnosis, more...))
+	if !records.IsServiceStep(m.View(), step) {
+		c.Permit = permit.For(m.Tx, a)
+	}
 	d := diagnosis.Diagnose(c)
+	staysStopped := d.Action != records.ActionInPlace && !isReplica // The srun of a role fails instead.
 	m.StoreGroupDiagnosis(step, d)
 	incidents.RecordGroup(m.Tx, step, d)
 	m.ChangeAttempt(m.State.Attempt(a.JobId, a.Number), func(a *apiv1.Attempt) {
 		a.UndiagnosedSteps = records.WithoutNode(a.UndiagnosedSteps, step.Id)
-		if d.Action != records.ActionInPlace {
+		if staysStopped {
 			stopped := &apiv1.StoppedGroup{Index: step.Spec.Group.Index, Message: d.ActionMessage + "; the last failure: " + d.CauseMessage}
 			a.StoppedGroups = append(attempts.WithoutStoppedGroup(a.StoppedGroups, stopped.Index), stopped)
 		}
 	})
-	if d.Action != records.ActionInPlace {
+	if staysStopped {
 		m.announceStoppedGroup(m.State.Attempt(a.JobId, a.Number), d.Action == records.ActionHold)
 		if m.State.Level() >= level.ConfirmedSuspects {
 			m.Blame.ClearSuspects(m.State.Job(a.JobId), c.Suspects)

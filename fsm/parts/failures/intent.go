@@ -28,7 +28,7 @@ func describeIntent(v *state.View, a *apiv1.Attempt, c *diagnosis.Case) {
 	}
 	const firstCodeOfSignal = 129 // A shell exits so if its command was killed.
 	result := resultOfScript(v, a)
-	wasStopped := v.LastStep(a.JobId, a.Number).GetEndOrderTime() != nil // srun --wait ends a server so.
+	wasStopped := records.LastWorkStep(v, a.JobId, a.Number).GetEndOrderTime() != nil // srun --wait ends a server so.
 	wasKilled := result.Signal != 0 || result.Code >= firstCodeOfSignal && !wasStopped
 	if result != resultOfScript(v, before) || wasKilled {
 		return

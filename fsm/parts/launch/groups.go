@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/checkpoint"
-	"github.com/muster-hpc/muster/fsm/gang"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/parts/attempts"
 	"github.com/muster-hpc/muster/fsm/records"
@@ -29,6 +28,9 @@ const causeDrained = apiv1.NodeChange_CAUSE_DRAINED
 // ReplaceNodes gives slots other nodes. A drained or reported node leaves its slot now; without a replacement, the slot stays vacant.
 func (m *Manager) ReplaceNodes(c *logv1.ReplaceNodes) *logv1.Result {
 	a, refusal := m.runningAttempt(c.JobId, c.Fence)
+	if refusal == nil && c.GrownRole != nil {
+		return m.growRole(a, c)
+	}
 	if refusal == nil && len(c.Moving) > 0 {
 		return m.moveNodes(a, c)
 	}
@@ -47,7 +49,7 @@ func (m *Manager) ReplaceNodes(c *logv1.ReplaceNodes) *logv1.Result {
 		if report := records.ReportOn(a, node); report != nil {
 			change.Cause, change.Message = records.CauseReported, report.Message
 		}
-		if !m.Attempts.MayVacate(a, node) { // Only this group has the training's state, so it gets time to save.
+		if !m.Attempts.MayMove(a, node) { // Only this group has the training's state, so it gets time to save.
 			if n.Drain {
 				m.Notices.Give(a, &apiv1.Notice{Cause: records.NoticeDrain, Time: m.Now(), LeadS: m.State.Settings().GetPreemptGraceS(), Sentence: change.Message})
 			}
@@ -64,11 +66,10 @@ func (m *Manager) ReplaceNodes(c *logv1.ReplaceNodes) *logv1.Result {
 // checkReplacement checks the attempt as it would be afterwards.
 func (m *Manager) checkReplacement(a *apiv1.Attempt, c *logv1.ReplaceNodes) *apiv1.ErrorDetail {
 	job, slots := m.State.Job(a.JobId), records.SlotsOf(a.Placement)
-	stale := func(why string) *apiv1.ErrorDetail {
-		return txn.Refuse("PLACEMENT_STALE", txn.JobSubject(job.Id), "nodes of job %d cannot be replaced: %s", job.Id, why)
-	}
+	stale := func(why string) *apiv1.ErrorDetail { return refuseReplacement(job, why) }
 	leaves := records.SetOf(c.Leaving)
-	if records.GroupSizeOf(job) == 0 || c.Generation != a.Membership.GetGeneration() || len(leaves) != len(c.Leaving) || records.CountNodes(c.Joining) > len(c.Leaving) {
+	hasSlots := records.GroupSizeOf(job) > 0 || len(job.Spec.Roles) > 0
+	if !hasSlots || c.Generation != a.Membership.GetGeneration() || len(leaves) != len(c.Leaving) || records.CountNodes(c.Joining) > len(c.Leaving) {
 		return stale("the command does not match the attempt's nodes")
 	}
 	indexes := records.IndexesOf(slots)
@@ -83,23 +84,16 @@ func (m *Manager) checkReplacement(a *apiv1.Attempt, c *logv1.ReplaceNodes) *api
 		return nil // checkJoining refuses that.
 	}
 	for i, s := range records.SlotsOf(c.Joining) {
-		if old := slots[indexes[c.Leaving[i]]]; s.Share.Tasks != old.Share.Tasks || s.Share.Component != 0 {
+		if old := slots[indexes[c.Leaving[i]]]; s.Share.Tasks != old.Share.Tasks || s.Share.Component != old.Share.Component {
 			return stale("a replacement has other tasks than its slot")
 		}
 		slots[indexes[c.Leaving[i]]] = s
 	}
-	next := state.CopyAttempt(a)
-	next.Placement = records.PlacementOf(slots)
-	members := records.SetOf(records.NodesOf(next.Placement))
-	next.Kept = slices.DeleteFunc(slices.Clone(a.Kept), func(l *apiv1.Leftover) bool { return members[l.Node] })
-	p := &logv1.Place{JobId: job.Id, Attempt: a.Number, Placement: next.Placement}
-	if len(members) != len(slots) {
-		return stale("a node would have two slots")
-	}
-	if channel, _ := gang.ChooseIMEXChannel(m.View(), job.Id, p); a.ImexChannel != 0 && channel != a.ImexChannel {
-		return stale("the job's IMEX channel is not free on a replacement")
-	}
-	return cmp.Or(gang.Check(m.View(), p, toleratingOwnNodes(m.View(), job, a)), m.checkUse(a, next))
+	return m.checkNewMembers(a, records.PlacementOf(slots))
+}
+
+func refuseReplacement(job *apiv1.Job, why string) *apiv1.ErrorDetail {
+	return txn.Refuse("PLACEMENT_STALE", txn.JobSubject(job.Id), "nodes of job %d cannot be replaced: %s", job.Id, why)
 }
 
 func hasReasonToLeave(v *state.View, a *apiv1.Attempt, node uint32) bool {
@@ -108,28 +102,36 @@ func hasReasonToLeave(v *state.View, a *apiv1.Attempt, node uint32) bool {
 
 // fillSlots puts checked nodes into the vacant slots of others, each under a new fencing token.
 func (m *Manager) fillSlots(a *apiv1.Attempt, vacated []uint32, joining []records.Slot) {
-	joins := records.IndexesOf(joining)
-	a = m.Devices.DropKept(a, func(l *apiv1.Leftover) bool { _, isJoining := joins[l.Node]; return isJoining })
-	next := state.CopyAttempt(m.Devices.ChargeUse(a, m.Now(), false))
-	members, slots := attempts.NextGeneration(a.Membership), records.SlotsOf(a.Placement)
-	indexes := records.IndexesOf(slots)
+	next, slots := m.withJoined(a, joining), records.SlotsOf(a.Placement)
+	members, indexes := next.Membership, records.IndexesOf(slots)
 	var latest *apiv1.NodeChange
-	next.Unaccounted, members.Joined = slices.Clone(a.Unaccounted), slices.Clone(members.Joined)
 	for i, s := range joining {
 		index := indexes[vacated[i]]
 		slots[index] = s
-		m.Devices.TakeDevices(s.Node, state.PackAttempt(a.JobId, a.Number), s.Share)
-		next.Unaccounted = append(next.Unaccounted, s.Node)
 		members.Vacant = records.WithoutNode(members.Vacant, vacated[i])
-		members.Joined = append(members.Joined, &apiv1.JoinedNode{
-			Node: s.Node, Placement: a.Fence.Placement + members.Generation, AfterS: uint32(max(0, m.Now().Seconds-a.StartTime.Seconds)),
-		})
 		var filled *apiv1.NodeChange
 		members.Changes, filled = m.withReplacement(members.Changes, index, m.State.Node(s.Node).Spec.Name)
 		latest = cmp.Or(filled, latest)
 	}
-	next.Placement, next.Membership = records.PlacementOf(slots), members
+	next.Placement = records.PlacementOf(slots)
 	m.Attempts.StoreMembers(next, latest)
+}
+
+// withJoined allocates checked nodes, and returns a copy of the attempt in which each has a new fencing token, but no slot yet.
+func (m *Manager) withJoined(a *apiv1.Attempt, joining []records.Slot) *apiv1.Attempt {
+	joins := records.IndexesOf(joining)
+	a = m.Devices.DropKept(a, func(l *apiv1.Leftover) bool { _, isJoining := joins[l.Node]; return isJoining })
+	next := state.CopyAttempt(m.Devices.ChargeUse(a, m.Now(), false))
+	members := attempts.NextGeneration(a.Membership)
+	next.Membership, next.Unaccounted, members.Joined = members, slices.Clone(a.Unaccounted), slices.Clone(members.Joined)
+	for _, s := range joining {
+		m.Devices.TakeDevices(s.Node, state.PackAttempt(a.JobId, a.Number), s.Share)
+		next.Unaccounted = append(next.Unaccounted, s.Node)
+		members.Joined = append(members.Joined, &apiv1.JoinedNode{
+			Node: s.Node, Placement: a.Fence.Placement + members.Generation, AfterS: uint32(max(0, m.Now().Seconds-a.StartTime.Seconds)),
+		})
+	}
+	return next
 }
 
 // withReplacement returns a history in which a node has taken a vacant slot, and the entry that says so; nil if that is forgotten.
@@ -215,7 +217,11 @@ func toleratingOwnNodes(v *state.View, job *apiv1.Job, a *apiv1.Attempt) *apiv1.
 	tolerant, has := state.CopyJob(job), records.SetOf(records.NodesOf(a.Placement))
 	tolerant.Spec = state.CopyJobSpec(job.Spec)
 	request := proto.CloneOf(job.Spec.Resources)
-	request.Exclude = slices.DeleteFunc(request.Exclude, func(name string) bool { return has[v.NodeByName(name).GetNumber()] })
+	for _, component := range shape.Components(request) {
+		if component != nil {
+			component.Exclude = slices.DeleteFunc(component.Exclude, func(name string) bool { return has[v.NodeByName(name).GetNumber()] })
+		}
+	}
 	tolerant.Spec.Resources = request
 	return tolerant
 }

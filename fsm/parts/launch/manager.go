@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/parts/failures"
 	"github.com/muster-hpc/muster/fsm/parts/notices"
 	"github.com/muster-hpc/muster/fsm/parts/progress"
+	"github.com/muster-hpc/muster/fsm/parts/services"
 	"github.com/muster-hpc/muster/fsm/parts/store"
 )
 
@@ -20,5 +21,6 @@ type Manager struct {
 	Blame    *blame.Manager
 	Attempts *attempts.Manager
 	Failures *failures.Manager
+	Services *services.Manager
 	Progress *progress.Manager
 }

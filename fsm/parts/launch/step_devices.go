@@ -27,11 +27,14 @@ func (m *Manager) layStep(spec *apiv1.StepSpec, a *apiv1.Attempt) (*shape.Layout
 		}
 		return &shape.Layout{Placement: placement, Tasks: tasks}, nil
 	}
-	if spec.Group != nil {
-		var refusal *apiv1.ErrorDetail
-		if shares, refusal = sharesOfGroup(m.View(), a, spec.Group.Index, shares); refusal != nil {
-			return nil, refusal
-		}
+	var refusal *apiv1.ErrorDetail
+	if spec.Role != nil {
+		shares, refusal = sharesOfRole(m.View(), a, spec, shares)
+	} else if spec.Group != nil {
+		shares, refusal = sharesOfGroup(m.View(), a, spec.Group.Index, shares)
+	}
+	if refusal != nil {
+		return nil, refusal
 	}
 	m.holds(a, shares)
 	parts := []shape.Part{{Resources: spec.Resources, Options: spec.TaskOptions}}

@@ -17,6 +17,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -82,9 +83,14 @@ func (m *Manager) CreateStep(c *logv1.CreateStep) *logv1.Result {
 		m.Notices.Warn(a, apiv1.AttemptWarning_KIND_SEVERAL_TRAININGS, progress.SeveralTrainingsMessage)
 	}
 	blobs.Hold(m.Tx, c.Spec.EnvironmentBlob)
+	if jobroles.IsReplica(step.Spec) {
+		m.Services.NoteStep(step)
+	}
 	m.State.PutStep(step)
 	m.TouchPlacement(layout.Placement)
-	m.Failures.EndDrillBeforeStep(m.State.Attempt(a.JobId, a.Number), step)
+	if !records.IsServiceStep(m.View(), step) {
+		m.Failures.EndDrillBeforeStep(m.State.Attempt(a.JobId, a.Number), step)
+	}
 	return &logv1.Result{StepId: id, Attempt: a.Number}
 }
 
@@ -141,7 +147,9 @@ func (m *Manager) runStep(step *apiv1.Step, prepared []*apiv1.PreparedNode) {
 	next := state.CopyStep(step)
 	next.State, next.StartTime, next.Prepared, next.Revision = apiv1.StepState_STEP_STATE_RUNNING, m.Now(), prepared, m.Revision
 	next.ProgressMessage = ""
-	if records.IsGroupStep(step) {
+	if jobroles.IsReplica(step.Spec) {
+		m.noteReplicaStart(m.State.Attempt(step.JobId, step.Attempt), next)
+	} else if records.IsGroupStep(step) {
 		m.noteGroupStart(m.State.Attempt(step.JobId, step.Attempt), next)
 	}
 	m.State.PutStep(next)

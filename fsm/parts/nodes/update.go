@@ -142,7 +142,7 @@ func (m *Manager) declareFenced(n *apiv1.Node, reason string) {
 // endWorkAfter gives notice to everything on a node that is drained.
 func (m *Manager) endWorkAfter(n *apiv1.Node, reason string, leadS uint32) {
 	for _, a := range m.LiveAttemptsOn(n.Number) {
-		if m.Attempts.MayVacate(a, n.Number) {
+		if m.Attempts.MayMove(a, n.Number) {
 			m.Notices.ScheduleVacancy(a, n.Number, leadS)
 			continue
 		}

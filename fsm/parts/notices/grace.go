@@ -91,7 +91,7 @@ func (m *Manager) awaitsStepFromGrace(a *apiv1.Attempt) bool {
 	if n.GraceS == 0 || !m.reachedLead(n, n.GraceS) {
 		return false
 	}
-	for step := range m.State.LiveSteps(a.JobId, a.Number) {
+	for step := range records.WithoutServices(m.View(), m.State.LiveSteps(a.JobId, a.Number)) {
 		if records.Nanos(step.CreateTime) <= records.NoticeEndNs(n)-int64(n.GraceS)*1e9 {
 			return true
 		}

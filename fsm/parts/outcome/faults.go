@@ -28,7 +28,7 @@ func (m *Manager) weighInfrastructureFaults(a *apiv1.Attempt, e Ending) Ending {
 		e.Symptom, e.Class, e.Message = e.Class, records.ClassHardware, "the job failed after it had lost a node: "+change.Message
 		return e
 	}
-	lastStep := m.State.LastStep(a.JobId, a.Number)
+	lastStep := records.LastWorkStep(m.View(), a.JobId, a.Number)
 	for _, f := range slices.Backward(a.InfrastructureFaults) {
 		if explainsFailure(f, lastStep, cmp.Or(e.At, m.Now())) {
 			e.Symptom, e.Class, e.Message = e.Class, ClassOfFault(m.View(), a, f), "the job failed after a fault of the cluster: "+f.Message

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/fsm/internal/bounds"
@@ -55,6 +56,12 @@ func (m *Manager) takeHangInspection(n *apiv1.Node, line *logv1.TaskReport, part
 // endHungTasks completes the report with the answers at hand, and ends the attempt or the step.
 func (m *Manager) endHungTasks(a *apiv1.Attempt) {
 	a = m.ChangeAttempt(a, func(a *apiv1.Attempt) { a.Hang = hangs.Complete(m.View(), a.Hang) })
+	if step := findTrainerToRestart(m.View(), a); step != nil {
+		a = m.RestartWatch(m.ChangeAttempt(a, func(a *apiv1.Attempt) {
+			a.Hang = proto.CloneOf(a.Hang)
+			a.Hang.StepId = new(step.Id)
+		}))
+	}
 	if a.Hang.StepId == nil {
 		if !m.watch(a).overruleTimeout() {
 			failed := cmp.Or(a.Hang.LastTime, a.Watch.GetLastSignTime(), a.Progress.GetLastTime(), a.StartTime)

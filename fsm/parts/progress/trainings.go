@@ -29,7 +29,7 @@ func (m *Manager) noteTraining(a *apiv1.Attempt, p *logv1.Progressed) {
 	if !p.HasTrained || a.GetState() != records.AttemptRunning || records.GroupSizeOf(m.State.Job(a.JobId)) > 0 {
 		return
 	}
-	for _, step := range slices.Collect(m.State.LiveSteps(a.JobId, a.Number)) {
+	for _, step := range slices.Collect(records.WithoutServices(m.View(), m.State.LiveSteps(a.JobId, a.Number))) {
 		progress := m.advanceProgress(step.Progress, p.Step)
 		// A report can be a minute late, and then be about the script's own training, or that of an earlier step.
 		isOlderSign := m.State.Level() >= level.EarlierTrainings && p.LastTime != nil && records.Later(step.StartTime, p.LastTime)

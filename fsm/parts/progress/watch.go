@@ -233,7 +233,7 @@ func (w *progressWatcher) conclude() {
 	verdict := w.judge.Judge(silence.Inspection{
 		LastSign:   report.LastTime.GetSeconds(),
 		Work:       watch.Answers,
-		Steps:      slices.DeleteFunc(slices.Collect(w.m.State.AttemptSteps(w.job.Id, w.attempt.Number)), isScript),
+		Steps:      slices.DeleteFunc(slices.Collect(records.WithoutServices(w.m.View(), w.m.State.AttemptSteps(w.job.Id, w.attempt.Number))), isScript),
 		Nodes:      len(records.PresentNodes(w.attempt, w.attempt.Placement)),
 		Unanswered: len(report.Unanswered),
 		Permit: func(kind apiv1.FindingKind, evidence string) (mayEnd bool) {

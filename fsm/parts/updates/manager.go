@@ -7,6 +7,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/parts/failures"
 	"github.com/muster-hpc/muster/fsm/parts/notices"
 	"github.com/muster-hpc/muster/fsm/parts/progress"
+	"github.com/muster-hpc/muster/fsm/parts/services"
 	"github.com/muster-hpc/muster/fsm/parts/store"
 	"github.com/muster-hpc/muster/fsm/parts/submit"
 )
@@ -20,5 +21,6 @@ type Manager struct {
 	Submit   *submit.Manager
 	Attempts *attempts.Manager
 	Failures *failures.Manager
+	Services *services.Manager
 	Progress *progress.Manager
 }

@@ -16,8 +16,6 @@ import (
 	"github.com/muster-hpc/muster/proto/suspension"
 )
 
-const causeReleased = apiv1.NodeChange_CAUSE_RELEASED
-
 func refuseResize(job *apiv1.Job, format string, args ...any) *apiv1.ErrorDetail {
 	return txn.Refuse("RESIZE_INVALID", txn.JobSubject(job.Id), "job %d %s", job.Id, fmt.Sprintf(format, args...))
 }
@@ -27,6 +25,9 @@ func (m *Manager) resize(job *apiv1.Job, r *apiv1.JobResize) *apiv1.ErrorDetail 
 	a := m.LastAttempt(job)
 	if a.GetState() != records.AttemptRunning || suspension.Holds(a.Suspension) {
 		return txn.Refuse("JOB_NOT_RUNNING", txn.JobSubject(job.Id), "job %d is not running; resize it when it runs", job.Id)
+	}
+	if len(job.Spec.Roles) > 0 {
+		return refuseResize(job, "has roles; change the size of a service with muster role scale")
 	}
 	leaving, refusal := m.findLeavingNodes(job, a, r)
 	if refusal != nil {
@@ -44,7 +45,8 @@ func (m *Manager) resize(job *apiv1.Job, r *apiv1.JobResize) *apiv1.ErrorDetail 
 	if refusal := m.checkShrink(job, a, leaving); refusal != nil {
 		return refusal
 	}
-	m.shrink(a, leaving)
+	m.implyNoKill(a)
+	m.Attempts.ReleaseNodes(a, leaving, fmt.Sprintf("%s released %s from the job", m.Caller().Name, m.FoldNames(leaving)))
 	return nil
 }
 
@@ -88,20 +90,6 @@ func (m *Manager) checkShrink(job *apiv1.Job, a *apiv1.Attempt, leaving []uint32
 		}
 	}
 	return nil
-}
-
-// shrink releases nodes of a running attempt. As in Slurm, the steps there end, except the other tasks of one with --no-kill.
-func (m *Manager) shrink(a *apiv1.Attempt, leaving []uint32) {
-	message := fmt.Sprintf("%s released %s from the job", m.Caller().Name, m.FoldNames(leaving))
-	leaves := records.SetOf(leaving)
-	m.implyNoKill(a)
-	for _, step := range slices.Collect(m.State.LiveSteps(a.JobId, a.Number)) {
-		survives := step.Spec.NoKill && step.State == apiv1.StepState_STEP_STATE_RUNNING
-		if !survives && slices.ContainsFunc(step.Unreported, func(n uint32) bool { return leaves[n] }) {
-			m.Attempts.OrderStepEnd(step, apiv1.StepState_STEP_STATE_CANCELLED, message)
-		}
-	}
-	m.Attempts.DropNodes(a, leaving, &apiv1.NodeChange{Cause: causeReleased, Message: message})
 }
 
 // implyNoKill gives the job of an srun that option, because its one step has to go on without some nodes.

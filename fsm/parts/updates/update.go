@@ -111,6 +111,8 @@ func (m *Manager) update(r *apiv1.UpdateJobRequest, job *apiv1.Job) *apiv1.Error
 		return m.setResources(job, change.Resources)
 	case *apiv1.UpdateJobRequest_Resize:
 		return m.resize(job, change.Resize)
+	case *apiv1.UpdateJobRequest_Role:
+		return m.Services.Change(job, change.Role)
 	case *apiv1.UpdateJobRequest_Replace:
 		return m.reportNodes(job, r.Attempt, change.Replace)
 	case *apiv1.UpdateJobRequest_ArrayThrottle:

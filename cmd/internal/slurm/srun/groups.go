@@ -55,14 +55,21 @@ type groupSet struct {
 	// withStep counts the groups that have a step, held those that wait for a release, and completed those whose program has succeeded.
 	withStep, held, completed int
 	giveUp                    *time.Timer
+	// listeners get the signals that srun hears, by group.
+	listeners map[uint32]chan os.Signal
 }
 
 // spansGroups reports whether srun is to start replica groups: it is called by the script of a job that has them, for all of its nodes.
 func (r *run) spansGroups(spec *apiv1.StepSpec) bool {
+	return r.s.Get("MUSTER_GROUP_SIZE") != "" && spec.Role == nil && r.spans(spec, count(r.s.Get("SLURM_JOB_NUM_NODES")))
+}
+
+// spans reports whether the job's script asks for a step on all of so many nodes, and does not insist on a single one.
+func (r *run) spans(spec *apiv1.StepSpec, nodes int) bool {
 	ask := spec.GetResources()
-	isInScript := r.s.Get("MUSTER_GROUP_SIZE") != "" && r.s.Get("SLURM_STEP_ID") == "" && r.attempt != 0
+	isInScript := r.s.Get("SLURM_STEP_ID") == "" && r.attempt != 0
 	choosesNodes := len(ask.GetNodeList())+len(ask.GetExclude())+len(ask.GetTaskNodes()) > 0 || ask.GetRelative() > 0
-	hasAllNodes := int(ask.GetNodesMin()) == count(r.s.Get("SLURM_JOB_NUM_NODES")) && !choosesNodes
+	hasAllNodes := int(ask.GetNodesMin()) == nodes && !choosesNodes
 	return isInScript && hasAllNodes && len(r.parts) == 0 && r.terminal == nil && !r.options.Has("no-replace")
 }
 
@@ -73,18 +80,13 @@ func (r *run) runGroups(ctx context.Context, cluster session.Cluster, spec *apiv
 		submit.Explain(r.s, fmt.Sprintf("Unable to create step for job %d", r.job), err)
 		return request.ErrorCode(r.s)
 	}
-	codes, signals := make([]int, set.count), make([]chan os.Signal, set.count)
+	codes := make([]int, set.count)
 	var groups sync.WaitGroup
 	for index := range set.count {
-		signals[index] = make(chan os.Signal, signalBacklog)
-		groups.Go(func() { codes[index] = set.keepRunning(ctx, index, signals[index]) })
+		signals := set.listen(index)
+		groups.Go(func() { codes[index] = set.keepRunning(ctx, index, signals) })
 	}
-	done := make(chan struct{})
-	var forwarder sync.WaitGroup
-	forwarder.Go(func() { set.forwardSignals(signals, done) })
-	groups.Wait()
-	close(done)
-	forwarder.Wait()
+	set.forwardSignalsDuring(groups.Wait)
 	r.runProgram(ctx, "epilog", r.epilog, &apiv1.Step{JobId: r.job})
 	if set.resumesAlone && set.completed > 0 { // The replicas that are left have finished the training.
 		return set.causeCode
@@ -103,20 +105,11 @@ func (r *run) newGroupSet(ctx context.Context, cluster session.Cluster, whole *a
 	}
 	spec, settings := answer.GetJob().GetSpec(), known.GetEffectiveSettings()
 	size := max(1, spec.GetRecovery().GetGroupSize())
-	set := &groupSet{
-		run: r, cluster: cluster, spec: proto.CloneOf(whole), count: max(1, answer.GetJob().GetStatus().GetNumNodes()/size),
-		resumesAlone: policy.Acts(spec, policy.Crash),
-		stopped:      make(chan struct{}), signalled: make(chan struct{}),
+	set := r.newEmptySet(cluster, whole)
+	set.count, set.resumesAlone = max(1, answer.GetJob().GetStatus().GetNumNodes()/size), policy.Acts(spec, policy.Crash)
+	if err := set.divideStep(size); err != nil {
+		return nil, err
 	}
-	set.stop = sync.OnceFunc(func() { close(set.stopped) })
-	ask := set.spec.Resources
-	asked := max(1, ask.NodesMin/size) // The job may have shrunk since.
-	if ask.Ntasks%asked != 0 || ask.GpusTotal%asked != 0 || r.multiProg != "" {
-		return nil, fmt.Errorf("the job's %d groups must have the same tasks and GPUs; ask for a multiple of that number, or run one step with --no-replace", asked)
-	}
-	ask.NodesMin, ask.NodesMax, ask.Ntasks, ask.GpusTotal = size, size, ask.Ntasks/asked, ask.GpusTotal/asked
-	set.spec.OpenAppend, set.spec.OpenTruncate, set.spec.NoKill = true, false, false // No group may truncate the output of another.
-	r.spec.OpenAppend = true
 	if set.resumesAlone && !r.options.Has("kill-on-bad-exit") { // The rest of a crashed group would wait for its collective's timeout.
 		set.spec.TaskOptions = cmp.Or(set.spec.TaskOptions, &apiv1.TaskOptions{})
 		set.spec.TaskOptions.KillOnBadExit = true
@@ -126,6 +119,28 @@ func (r *run) newGroupSet(ctx context.Context, cluster session.Cluster, whole *a
 		r.dropMasterAddress()
 	}
 	return set, nil
+}
+
+func (r *run) newEmptySet(cluster session.Cluster, whole *apiv1.StepSpec) *groupSet {
+	set := &groupSet{
+		run: r, cluster: cluster, spec: proto.CloneOf(whole),
+		stopped: make(chan struct{}), signalled: make(chan struct{}), listeners: map[uint32]chan os.Signal{},
+	}
+	set.stop = sync.OnceFunc(func() { close(set.stopped) })
+	return set
+}
+
+// divideStep makes the step for all nodes that of one group with so many.
+func (g *groupSet) divideStep(size uint32) error {
+	ask := g.spec.Resources
+	asked := max(1, ask.NodesMin/size) // The job may have shrunk since.
+	if ask.Ntasks%asked != 0 || ask.GpusTotal%asked != 0 || g.run.multiProg != "" {
+		return fmt.Errorf("the job's %d groups must have the same tasks and GPUs; ask for a multiple of that number, or run one step with --no-replace", asked)
+	}
+	ask.NodesMin, ask.NodesMax, ask.Ntasks, ask.GpusTotal = size, size, ask.Ntasks/asked, ask.GpusTotal/asked
+	g.spec.OpenAppend, g.spec.OpenTruncate, g.spec.NoKill = true, false, false // No group may truncate the output of another.
+	g.run.spec.OpenAppend = true
+	return nil
 }
 
 // dropMasterAddress keeps all groups from meeting at the one address that the script has set.
@@ -138,7 +153,24 @@ func (r *run) dropMasterAddress() {
 	}
 }
 
-func (g *groupSet) forwardSignals(to []chan os.Signal, done <-chan struct{}) {
+// listen returns the signals for a group.
+func (g *groupSet) listen(index uint32) <-chan os.Signal {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.listeners[index] = make(chan os.Signal, signalBacklog)
+	return g.listeners[index]
+}
+
+func (g *groupSet) forwardSignalsDuring(wait func()) {
+	done := make(chan struct{})
+	var forwarder sync.WaitGroup
+	forwarder.Go(func() { g.forwardSignals(done) })
+	wait()
+	close(done)
+	forwarder.Wait()
+}
+
+func (g *groupSet) forwardSignals(done <-chan struct{}) {
 	noteEnd := sync.OnceFunc(func() { close(g.signalled) })
 	for {
 		select {
@@ -148,12 +180,14 @@ func (g *groupSet) forwardSignals(to []chan os.Signal, done <-chan struct{}) {
 			if ends(heard) {
 				noteEnd()
 			}
-			for _, group := range to {
+			g.mu.Lock()
+			for _, group := range g.listeners {
 				select {
 				case group <- heard:
 				default:
 				}
 			}
+			g.mu.Unlock()
 		}
 	}
 }
@@ -256,17 +290,7 @@ func (g *groupSet) countSteps(change int, hasCompleted bool) {
 
 // runOnce creates a group's step and follows it to its end. The step is nil if there was none, or if its end is unknown.
 func (g *groupSet) runOnce(ctx context.Context, group *apiv1.StepGroup, signals <-chan os.Signal) (step *apiv1.Step, code int) {
-	parent, spec := g.run, proto.CloneOf(g.spec)
-	spec.Group = group
-	tasks := spec.Resources.Ntasks
-	r := &run{
-		s: parent.s, table: parent.table, options: parent.options, spec: parent.spec, env: parent.env, streams: parent.streams, heard: signals,
-		wait: parent.wait, job: parent.job, attempt: parent.attempt,
-		group: &groupRun{stopped: g.stopped, ranks: launch.Group{FirstRank: group.Index * tasks, AllTasks: g.count * tasks}},
-	}
-	if group.Restarts == 0 {
-		r.immediate = parent.immediate
-	}
+	r, spec := g.newRun(group, signals)
 	answer, code := r.create(ctx, g.cluster, spec)
 	if answer == nil {
 		return nil, code
@@ -281,6 +305,22 @@ func (g *groupSet) runOnce(ctx context.Context, group *apiv1.StepGroup, signals 
 		return &apiv1.Step{State: apiv1.StepState_STEP_STATE_COMPLETED}, 0 // That needs no controller.
 	}
 	return g.awaitEnd(ctx, answer.GetStep()), outcome.ExitCode
+}
+
+// newRun returns what creates and follows one step of a group.
+func (g *groupSet) newRun(group *apiv1.StepGroup, signals <-chan os.Signal) (*run, *apiv1.StepSpec) {
+	parent, spec := g.run, proto.CloneOf(g.spec)
+	spec.Group = group
+	tasks := spec.Resources.Ntasks
+	r := &run{
+		s: parent.s, table: parent.table, options: parent.options, spec: parent.spec, env: parent.env, streams: parent.streams, heard: signals,
+		wait: parent.wait, job: parent.job, attempt: parent.attempt,
+		group: &groupRun{stopped: g.stopped, ranks: launch.Group{FirstRank: group.Index * tasks, AllTasks: max(g.count, group.Index+1) * tasks}},
+	}
+	if group.Restarts == 0 {
+		r.immediate = parent.immediate
+	}
+	return r, spec
 }
 
 // awaitEnd returns a step's final record. Only the controllers know why its tasks have failed, and what follows.

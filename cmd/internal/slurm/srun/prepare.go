@@ -45,6 +45,11 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if err := r.enclosing(line); err != nil {
 		return nil, err
 	}
+	if len(pieces) == 1 {
+		if err := r.chooseRole(line); err != nil {
+			return nil, err
+		}
+	}
 	if r.options, r.spec, err = r.part(line, words); err != nil {
 		return nil, err
 	}
@@ -150,6 +155,9 @@ func (r *run) part(line *option.Set, words []string) (*option.Set, *apiv1.JobSpe
 			}
 		}
 	}
+	if err := r.nameComponent(line); err != nil {
+		return nil, nil, err
+	}
 	elsewhere, err := r.onComponent(line, env) // nodes of the job that this part does not use
 	if err != nil {
 		return nil, nil, err
@@ -166,7 +174,9 @@ func (r *run) part(line *option.Set, words []string) (*option.Set, *apiv1.JobSpe
 	if err != nil {
 		return nil, nil, err
 	}
-	spec.Resources.Exclude = append(spec.Resources.Exclude, elsewhere...)
+	if r.role == nil { // The controllers know a role's nodes, also after they have changed.
+		spec.Resources.Exclude = append(spec.Resources.Exclude, elsewhere...)
+	}
 	spec.Kind, spec.Args, spec.CommandLine = apiv1.JobKind_JOB_KIND_RUN, words, words[0]
 	if r.job != 0 && (submit.NoGres(line) || submit.NoGres(options)) {
 		none := spec.Resources // none of what the job has; what the line says goes before what the job's variables say

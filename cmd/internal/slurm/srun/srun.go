@@ -28,6 +28,7 @@ type run struct {
 	options *option.Set
 	spec    *apiv1.JobSpec
 	parts   []*apiv1.StepSpec // further parts of the step (A : B)
+	role    *uint32           // index of the role on which the step runs; nil if it names none
 	env     []byte
 	// variables are set in env, whatever --export says.
 	variables map[string]string

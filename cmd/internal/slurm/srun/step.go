@@ -42,6 +42,9 @@ func (r *run) step(ctx context.Context, cluster session.Cluster, whole bool) int
 		return request.Allocation.Say(r.s, err)
 	}
 	r.runProgram(ctx, "prolog", r.prolog, nil)
+	if code, hasReplicas := r.runRole(ctx, cluster, spec); hasReplicas {
+		return code
+	}
 	if r.spansGroups(spec) {
 		return r.runGroups(ctx, cluster, spec)
 	}
@@ -76,7 +79,7 @@ func (r *run) stepSpec() (*apiv1.StepSpec, error) {
 		StdoutPath: spec.GetStdoutPath(), StderrPath: spec.GetStderrPath(), OpenAppend: spec.GetOpenAppend(),
 		Umask: spec.GetUmask(), Resources: withoutPreference(spec.GetResources()), TaskOptions: spec.GetTaskOptions(),
 		TimeLimitS: spec.GetTimeLimitS(), SubmitHost: spec.GetSubmitHost(), Parts: r.parts,
-		WarnSignal: spec.GetWarnSignal(), NoKill: spec.GetNoKill(),
+		WarnSignal: spec.GetWarnSignal(), NoKill: spec.GetNoKill(), Role: r.role,
 		OpenTruncate: spec.GetOpenTruncate() && nodesWriteFiles && r.attempt != 1, // A first attempt truncates anyway.
 	}, nil
 }
@@ -104,6 +107,9 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 	if err == nil {
 		return answer, 0
 	}
+	if code, isUnwanted := judgeReplicaRefusal(spec, err); isUnwanted {
+		return nil, code
+	}
 	if r.explainMissingJob(err) || r.explainExcess(ctx, cluster, spec.GetResources(), err) {
 		return nil, request.ErrorCode(r.s)
 	}
@@ -127,6 +133,9 @@ func (r *run) create(ctx context.Context, cluster session.Cluster, spec *apiv1.S
 		case <-changes.seen:
 			if answer, err = ask(); err == nil {
 				return r.afterWaiting(ctx, cluster, answer)
+			}
+			if code, isUnwanted := judgeReplicaRefusal(spec, err); isUnwanted {
+				return nil, code
 			}
 			if errdetail.Reason(err) != busy {
 				return nil, r.noStep(err)

@@ -284,6 +284,8 @@ func placementRows() []row {
 		{name: "jobid", meta: "ID", commands: Srun, help: "run as a step of this job"},
 		{name: "het-group", meta: "LIST", commands: Srun, scope: perStepPart, env: "SLURM_HET_GROUP",
 			help: "components of a heterogeneous job to run on (default: 0)"},
+		{name: "role", meta: "NAME", commands: Srun, scope: perStepPart, extension: true, example: "rollout",
+			help: "role of the job to run on, instead of its number in --het-group"},
 	}
 }
 

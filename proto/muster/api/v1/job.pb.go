@@ -945,6 +945,10 @@ const (
 	DependencyKind_DEPENDENCY_KIND_AFTER_CORRESPONDING DependencyKind = 5
 	// No earlier job with the same name and user is pending or running (singleton).
 	DependencyKind_DEPENDENCY_KIND_SINGLETON DependencyKind = 6
+	// All services of the other job are ready (afterready; feature level 13).
+	DependencyKind_DEPENDENCY_KIND_AFTER_READY DependencyKind = 7
+	// The other job has completed successfully, and all its evaluations have ended (aftereval; feature level 13).
+	DependencyKind_DEPENDENCY_KIND_AFTER_EVALUATIONS DependencyKind = 8
 )
 
 // Enum value maps for DependencyKind.
@@ -957,6 +961,8 @@ var (
 		4: "DEPENDENCY_KIND_AFTER_NOT_OK",
 		5: "DEPENDENCY_KIND_AFTER_CORRESPONDING",
 		6: "DEPENDENCY_KIND_SINGLETON",
+		7: "DEPENDENCY_KIND_AFTER_READY",
+		8: "DEPENDENCY_KIND_AFTER_EVALUATIONS",
 	}
 	DependencyKind_value = map[string]int32{
 		"DEPENDENCY_KIND_UNSPECIFIED":         0,
@@ -966,6 +972,8 @@ var (
 		"DEPENDENCY_KIND_AFTER_NOT_OK":        4,
 		"DEPENDENCY_KIND_AFTER_CORRESPONDING": 5,
 		"DEPENDENCY_KIND_SINGLETON":           6,
+		"DEPENDENCY_KIND_AFTER_READY":         7,
+		"DEPENDENCY_KIND_AFTER_EVALUATIONS":   8,
 	}
 )
 
@@ -1609,6 +1617,8 @@ const (
 	NodeChange_CAUSE_REPORTED NodeChange_Cause = 4
 	// The node's group was stopped, and the node has completed another group (feature level 10).
 	NodeChange_CAUSE_MOVED NodeChange_Cause = 5
+	// The node did not leave: it became a new replica of a role (feature level 13).
+	NodeChange_CAUSE_ADDED NodeChange_Cause = 6
 )
 
 // Enum value maps for NodeChange_Cause.
@@ -1620,6 +1630,7 @@ var (
 		3: "CAUSE_DRAINED",
 		4: "CAUSE_REPORTED",
 		5: "CAUSE_MOVED",
+		6: "CAUSE_ADDED",
 	}
 	NodeChange_Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED": 0,
@@ -1628,6 +1639,7 @@ var (
 		"CAUSE_DRAINED":     3,
 		"CAUSE_REPORTED":    4,
 		"CAUSE_MOVED":       5,
+		"CAUSE_ADDED":       6,
 	}
 )
 
@@ -5079,7 +5091,9 @@ type JobSpec struct {
 	// from the component that it runs in (feature level 8).
 	ComponentContainers []*Container `protobuf:"bytes,320,rep,name=component_containers,json=componentContainers,proto3" json:"component_containers,omitempty"`
 	// Submits a job for each verified checkpoint (feature level 11).
-	Evaluation    *EvaluationOptions `protobuf:"bytes,380,opt,name=evaluation,proto3" json:"evaluation,omitempty"`
+	Evaluation *EvaluationOptions `protobuf:"bytes,380,opt,name=evaluation,proto3" json:"evaluation,omitempty"`
+	// Roles of a batch job: one for each component, or one for a job without components. Empty for a job without roles (feature level 13).
+	Roles         []*JobRole `protobuf:"bytes,700,rep,name=roles,proto3" json:"roles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5454,6 +5468,13 @@ func (x *JobSpec) GetComponentContainers() []*Container {
 func (x *JobSpec) GetEvaluation() *EvaluationOptions {
 	if x != nil {
 		return x.Evaluation
+	}
+	return nil
+}
+
+func (x *JobSpec) GetRoles() []*JobRole {
+	if x != nil {
+		return x.Roles
 	}
 	return nil
 }
@@ -5893,8 +5914,10 @@ type JobStatus struct {
 	FailedNode string `protobuf:"bytes,560,opt,name=failed_node,json=failedNode,proto3" json:"failed_node,omitempty"`
 	// The outputs of its dependencies exceed the limits, so it gets none of them. It is held before it first runs so (feature level 13).
 	InputsWithheld bool `protobuf:"varint,641,opt,name=inputs_withheld,json=inputsWithheld,proto3" json:"inputs_withheld,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// It runs, has services, and all of them are ready (feature level 13).
+	ServicesReady bool `protobuf:"varint,700,opt,name=services_ready,json=servicesReady,proto3" json:"services_ready,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobStatus) Reset() {
@@ -6414,6 +6437,13 @@ func (x *JobStatus) GetFailedNode() string {
 func (x *JobStatus) GetInputsWithheld() bool {
 	if x != nil {
 		return x.InputsWithheld
+	}
+	return false
+}
+
+func (x *JobStatus) GetServicesReady() bool {
+	if x != nil {
+		return x.ServicesReady
 	}
 	return false
 }
@@ -7254,7 +7284,9 @@ type Attempt struct {
 	// For an evaluation job: another save has taken the checkpoint's path, so the attempt may have read that one (feature level 13).
 	EvaluatedReplaced bool `protobuf:"varint,561,opt,name=evaluated_replaced,json=evaluatedReplaced,proto3" json:"evaluated_replaced,omitempty"`
 	// Whether the job has looked at its notice file, by the steps that have ended since a notice (feature level 13).
-	NoticeSight   NoticeSight `protobuf:"varint,562,opt,name=notice_sight,json=noticeSight,proto3,enum=muster.api.v1.NoticeSight" json:"notice_sight,omitempty"`
+	NoticeSight NoticeSight `protobuf:"varint,562,opt,name=notice_sight,json=noticeSight,proto3,enum=muster.api.v1.NoticeSight" json:"notice_sight,omitempty"`
+	// Its roles; unset until it starts, and for a job without roles (feature level 13).
+	Roles         *AttemptRoles `protobuf:"bytes,700,opt,name=roles,proto3" json:"roles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7785,6 +7817,13 @@ func (x *Attempt) GetNoticeSight() NoticeSight {
 		return x.NoticeSight
 	}
 	return NoticeSight_NOTICE_SIGHT_UNSPECIFIED
+}
+
+func (x *Attempt) GetRoles() *AttemptRoles {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
 }
 
 // Observations is what the leader has found by comparing the nodes of a running attempt.
@@ -9430,6 +9469,7 @@ type UpdateJobRequest struct {
 	//	*UpdateJobRequest_Restart
 	//	*UpdateJobRequest_Annotation
 	//	*UpdateJobRequest_Policy
+	//	*UpdateJobRequest_Role
 	Change isUpdateJobRequest_Change `protobuf_oneof:"change"`
 	// With requeue: hold the job afterwards.
 	RequeueHold bool `protobuf:"varint,11,opt,name=requeue_hold,json=requeueHold,proto3" json:"requeue_hold,omitempty"`
@@ -9720,6 +9760,15 @@ func (x *UpdateJobRequest) GetPolicy() *PolicyChange {
 	return nil
 }
 
+func (x *UpdateJobRequest) GetRole() *RoleChange {
+	if x != nil {
+		if x, ok := x.Change.(*UpdateJobRequest_Role); ok {
+			return x.Role
+		}
+	}
+	return nil
+}
+
 func (x *UpdateJobRequest) GetRequeueHold() bool {
 	if x != nil {
 		return x.RequeueHold
@@ -9877,6 +9926,11 @@ type UpdateJobRequest_Policy struct {
 	Policy *PolicyChange `protobuf:"bytes,500,opt,name=policy,proto3,oneof"`
 }
 
+type UpdateJobRequest_Role struct {
+	// Scale or update a service of a running job (feature level 13).
+	Role *RoleChange `protobuf:"bytes,700,opt,name=role,proto3,oneof"`
+}
+
 func (*UpdateJobRequest_Hold) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Requeue) isUpdateJobRequest_Change() {}
@@ -9926,6 +9980,8 @@ func (*UpdateJobRequest_Restart) isUpdateJobRequest_Change() {}
 func (*UpdateJobRequest_Annotation) isUpdateJobRequest_Change() {}
 
 func (*UpdateJobRequest_Policy) isUpdateJobRequest_Change() {}
+
+func (*UpdateJobRequest_Role) isUpdateJobRequest_Change() {}
 
 // JobEdit sets fields of a job's specification.
 type JobEdit struct {
@@ -11230,7 +11286,10 @@ type StepSpec struct {
 	OpenTruncate bool `protobuf:"varint,17,opt,name=open_truncate,json=openTruncate,proto3" json:"open_truncate,omitempty"`
 	// Restricts the step to the nodes of one replica group. The step ends as NODE_FAIL if one of them fails, and its creator then creates
 	// another. While the group waits for a node, that is refused with STEP_BUSY (feature level 9).
-	Group         *StepGroup `protobuf:"bytes,18,opt,name=group,proto3" json:"group,omitempty"`
+	Group *StepGroup `protobuf:"bytes,18,opt,name=group,proto3" json:"group,omitempty"`
+	// Restricts the step to the nodes of the role with this index in JobSpec.roles. With group, it is the step of a replica, whose id
+	// is StepGroup.index (feature level 13).
+	Role          *uint32 `protobuf:"varint,700,opt,name=role,proto3,oneof" json:"role,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11390,6 +11449,13 @@ func (x *StepSpec) GetGroup() *StepGroup {
 		return x.Group
 	}
 	return nil
+}
+
+func (x *StepSpec) GetRole() uint32 {
+	if x != nil && x.Role != nil {
+		return *x.Role
+	}
+	return 0
 }
 
 // StepGroup names the replica group of a step.
@@ -15094,7 +15160,7 @@ var File_muster_api_v1_job_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x17muster/api/v1/job.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x1amuster/api/v1/policy.proto\x1a\x1emuster/api/v1/protection.proto\"\x92\x01\n" +
+	"\x17muster/api/v1/job.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x1amuster/api/v1/policy.proto\x1a\x1emuster/api/v1/protection.proto\x1a\x18muster/api/v1/role.proto\"\x92\x01\n" +
 	"\fRecoveryRule\x125\n" +
 	"\afailure\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\afailure\x125\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1d.muster.api.v1.RecoveryActionR\x06action\x12\x14\n" +
@@ -15387,7 +15453,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06lead_s\x18\x02 \x01(\rR\x05leadS\x12\x1d\n" +
 	"\n" +
 	"batch_only\x18\x03 \x01(\bR\tbatchOnly\x123\n" +
-	"\x15overlaps_reservations\x18\x04 \x01(\bR\x14overlapsReservations\"\xe1\x0e\n" +
+	"\x15overlaps_reservations\x18\x04 \x01(\bR\x14overlapsReservations\"\x90\x0f\n" +
 	"\aJobSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x16.muster.api.v1.JobKindR\x04kind\x12\x18\n" +
@@ -15457,7 +15523,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x14component_containers\x18\xc0\x02 \x03(\v2\x18.muster.api.v1.ContainerR\x13componentContainers\x12A\n" +
 	"\n" +
 	"evaluation\x18\xfc\x02 \x01(\v2 .muster.api.v1.EvaluationOptionsR\n" +
-	"evaluation\"m\n" +
+	"evaluation\x12-\n" +
+	"\x05roles\x18\xbc\x05 \x03(\v2\x16.muster.api.v1.JobRoleR\x05roles\"m\n" +
 	"\x11EvaluationOptions\x12(\n" +
 	"\x03job\x18\x01 \x01(\v2\x16.muster.api.v1.JobSpecR\x03job\x12\x14\n" +
 	"\x05every\x18\x02 \x01(\rR\x05every\x12\x18\n" +
@@ -15479,7 +15546,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\bJobOwner\x12\x10\n" +
 	"\x03uid\x18\x01 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x02 \x01(\rR\x03gid\x12\x12\n" +
-	"\x04user\x18\x03 \x01(\tR\x04user\"\xa3\x19\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\"\xcb\x19\n" +
 	"\tJobStatus\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.muster.api.v1.JobStateR\x05state\x121\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x19.muster.api.v1.WaitReasonR\x06reason\x12\x1a\n" +
@@ -15569,7 +15636,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10evaluated_job_id\x18\xfd\x02 \x01(\rR\x0eevaluatedJobId\x12 \n" +
 	"\vfailed_node\x18\xb0\x04 \x01(\tR\n" +
 	"failedNode\x12(\n" +
-	"\x0finputs_withheld\x18\x81\x05 \x01(\bR\x0einputsWithheldB\b\n" +
+	"\x0finputs_withheld\x18\x81\x05 \x01(\bR\x0einputsWithheld\x12&\n" +
+	"\x0eservices_ready\x18\xbc\x05 \x01(\bR\rservicesReadyB\b\n" +
 	"\x06_price\"\xef\x03\n" +
 	"\bObstacle\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.muster.api.v1.Obstacle.KindR\x04kind\x12<\n" +
@@ -15642,7 +15710,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"victimRank\x88\x01\x01\x12.\n" +
 	"\x04time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x04timeB\a\n" +
 	"\x05_stepB\x0e\n" +
-	"\f_victim_rank\"\xec\x1c\n" +
+	"\f_victim_rank\"\xa0\x1d\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -15735,7 +15803,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\ftraining_end\x18\xf6\x03 \x01(\v2\x1a.muster.api.v1.TrainingEndR\vtrainingEnd\x12)\n" +
 	"\x10is_self_requeued\x18\xf7\x03 \x01(\bR\x0eisSelfRequeued\x12.\n" +
 	"\x12evaluated_replaced\x18\xb1\x04 \x01(\bR\x11evaluatedReplaced\x12>\n" +
-	"\fnotice_sight\x18\xb2\x04 \x01(\x0e2\x1a.muster.api.v1.NoticeSightR\vnoticeSightB\x19\n" +
+	"\fnotice_sight\x18\xb2\x04 \x01(\x0e2\x1a.muster.api.v1.NoticeSightR\vnoticeSight\x122\n" +
+	"\x05roles\x18\xbc\x05 \x01(\v2\x1b.muster.api.v1.AttemptRolesR\x05rolesB\x19\n" +
 	"\x17_unused_checkpoint_stepB\x10\n" +
 	"\x0e_diverged_step\"\xbc\x01\n" +
 	"\fObservations\x12.\n" +
@@ -15768,7 +15837,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\aafter_s\x18\x03 \x01(\rR\x06afterS\"S\n" +
 	"\rDrainDeadline\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xda\x04\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xec\x04\n" +
 	"\n" +
 	"NodeChange\x125\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x1f.muster.api.v1.NodeChange.CauseR\x05cause\x12\x12\n" +
@@ -15782,14 +15851,15 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\freplace_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\vreplaceTime\x12=\n" +
 	"\frestart_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\vrestartTime\x12<\n" +
 	"\breleased\x18\n" +
-	" \x01(\v2 .muster.api.v1.ReleasedResourcesR\breleased\"|\n" +
+	" \x01(\v2 .muster.api.v1.ReleasedResourcesR\breleased\"\x8d\x01\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eCAUSE_RELEASED\x10\x01\x12\x10\n" +
 	"\fCAUSE_FAILED\x10\x02\x12\x11\n" +
 	"\rCAUSE_DRAINED\x10\x03\x12\x12\n" +
 	"\x0eCAUSE_REPORTED\x10\x04\x12\x0f\n" +
-	"\vCAUSE_MOVED\x10\x05B\a\n" +
+	"\vCAUSE_MOVED\x10\x05\x12\x0f\n" +
+	"\vCAUSE_ADDED\x10\x06B\a\n" +
 	"\x05_slot\"n\n" +
 	"\x11ReleasedResources\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12\x12\n" +
@@ -15891,7 +15961,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x10submitted_before\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x0fsubmittedBefore\x12\x16\n" +
 	"\x06active\x18\n" +
 	" \x01(\bR\x06active\x128\n" +
-	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\x87\n" +
+	"\belements\x18\v \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\"\xb9\n" +
 	"\n" +
 	"\x10UpdateJobRequest\x12\x1d\n" +
 	"\n" +
@@ -15928,7 +15998,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"annotation\x18\x1c \x01(\v2\x1c.muster.api.v1.JobAnnotationH\x00R\n" +
 	"annotation\x126\n" +
-	"\x06policy\x18\xf4\x03 \x01(\v2\x1b.muster.api.v1.PolicyChangeH\x00R\x06policy\x12!\n" +
+	"\x06policy\x18\xf4\x03 \x01(\v2\x1b.muster.api.v1.PolicyChangeH\x00R\x06policy\x120\n" +
+	"\x04role\x18\xbc\x05 \x01(\v2\x19.muster.api.v1.RoleChangeH\x00R\x04role\x12!\n" +
 	"\frequeue_hold\x18\v \x01(\bR\vrequeueHold\x12\x18\n" +
 	"\aattempt\x18\f \x01(\rR\aattempt\x128\n" +
 	"\belements\x18\x16 \x03(\v2\x1c.muster.api.v1.ArrayElementsR\belements\x12!\n" +
@@ -16043,7 +16114,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x05steps\x18\x02 \x03(\v2\x13.muster.api.v1.StepR\x05steps\x12\x18\n" +
 	"\aremoved\x18\x03 \x03(\rR\aremoved\x123\n" +
 	"\brevision\x18\x04 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12\x16\n" +
-	"\x06relist\x18\x05 \x01(\bR\x06relist\"\xa9\x05\n" +
+	"\x06relist\x18\x05 \x01(\bR\x06relist\"\xcc\x05\n" +
 	"\bStepSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04args\x18\x02 \x03(\tR\x04args\x12)\n" +
@@ -16070,7 +16141,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"warnSignal\x12\x17\n" +
 	"\ano_kill\x18\x10 \x01(\bR\x06noKill\x12#\n" +
 	"\ropen_truncate\x18\x11 \x01(\bR\fopenTruncate\x12.\n" +
-	"\x05group\x18\x12 \x01(\v2\x18.muster.api.v1.StepGroupR\x05group\"=\n" +
+	"\x05group\x18\x12 \x01(\v2\x18.muster.api.v1.StepGroupR\x05group\x12\x18\n" +
+	"\x04role\x18\xbc\x05 \x01(\rH\x00R\x04role\x88\x01\x01B\a\n" +
+	"\x05_role\"=\n" +
 	"\tStepGroup\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x1a\n" +
 	"\brestarts\x18\x02 \x01(\rR\brestarts\"\xdb\x01\n" +
@@ -16588,7 +16661,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x17MAIL_TYPE_TIME_LIMIT_80\x10\t\x12\x1b\n" +
 	"\x17MAIL_TYPE_TIME_LIMIT_50\x10\n" +
 	"\x12\x19\n" +
-	"\x15MAIL_TYPE_ARRAY_TASKS\x10\v*\xf3\x01\n" +
+	"\x15MAIL_TYPE_ARRAY_TASKS\x10\v*\xbb\x02\n" +
 	"\x0eDependencyKind\x12\x1f\n" +
 	"\x1bDEPENDENCY_KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15DEPENDENCY_KIND_AFTER\x10\x01\x12\x1d\n" +
@@ -16596,7 +16669,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x18DEPENDENCY_KIND_AFTER_OK\x10\x03\x12 \n" +
 	"\x1cDEPENDENCY_KIND_AFTER_NOT_OK\x10\x04\x12'\n" +
 	"#DEPENDENCY_KIND_AFTER_CORRESPONDING\x10\x05\x12\x1d\n" +
-	"\x19DEPENDENCY_KIND_SINGLETON\x10\x06*\x98\x01\n" +
+	"\x19DEPENDENCY_KIND_SINGLETON\x10\x06\x12\x1f\n" +
+	"\x1bDEPENDENCY_KIND_AFTER_READY\x10\a\x12%\n" +
+	"!DEPENDENCY_KIND_AFTER_EVALUATIONS\x10\b*\x98\x01\n" +
 	"\fAttemptState\x12\x1d\n" +
 	"\x19ATTEMPT_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17ATTEMPT_STATE_PREPARING\x10\x01\x12\x19\n" +
@@ -16629,7 +16704,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\vRestoreHold\x12\x1c\n" +
 	"\x18RESTORE_HOLD_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14RESTORE_HOLD_UNKNOWN\x10\x01\x12\x18\n" +
-	"\x14RESTORE_HOLD_STARTED\x10\x022\xcb\x06\n" +
+	"\x14RESTORE_HOLD_STARTED\x10\x022\x9d\a\n" +
 	"\n" +
 	"JobService\x12Q\n" +
 	"\n" +
@@ -16642,7 +16717,8 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\tWatchJobs\x12\x1f.muster.api.v1.WatchJobsRequest\x1a .muster.api.v1.WatchJobsResponse0\x01\x12Q\n" +
 	"\n" +
 	"CreateStep\x12 .muster.api.v1.CreateStepRequest\x1a!.muster.api.v1.CreateStepResponse\x12M\n" +
-	"\aGetStep\x12\x1d.muster.api.v1.GetStepRequest\x1a\x1e.muster.api.v1.GetStepResponse\"\x03\x90\x02\x01\x12]\n" +
+	"\aGetStep\x12\x1d.muster.api.v1.GetStepRequest\x1a\x1e.muster.api.v1.GetStepResponse\"\x03\x90\x02\x01\x12P\n" +
+	"\bGetRoles\x12\x1e.muster.api.v1.GetRolesRequest\x1a\x1f.muster.api.v1.GetRolesResponse\"\x03\x90\x02\x01\x12]\n" +
 	"\x0ePublishOutputs\x12$.muster.api.v1.PublishOutputsRequest\x1a%.muster.api.v1.PublishOutputsResponse\x12V\n" +
 	"\n" +
 	"GetOutputs\x12 .muster.api.v1.GetOutputsRequest\x1a!.muster.api.v1.GetOutputsResponse\"\x03\x90\x02\x01B8Z6github.com/muster-hpc/muster/proto/muster/api/v1;apiv1b\x06proto3"
@@ -16819,21 +16895,26 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(ProtectionCheck_Question)(0),  // 154: muster.api.v1.ProtectionCheck.Question
 	(*Policy)(nil),                 // 155: muster.api.v1.Policy
 	(*CheckpointOptions)(nil),      // 156: muster.api.v1.CheckpointOptions
-	(*Revision)(nil),               // 157: muster.api.v1.Revision
-	(*Fence)(nil),                  // 158: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 159: muster.api.v1.ResumePoint
-	(*FiniteLoss)(nil),             // 160: muster.api.v1.FiniteLoss
-	(*Drill)(nil),                  // 161: muster.api.v1.Drill
-	(*Finding)(nil),                // 162: muster.api.v1.Finding
-	(*TrainingEnd)(nil),            // 163: muster.api.v1.TrainingEnd
-	(*ErrorDetail)(nil),            // 164: muster.api.v1.ErrorDetail
-	(*PolicyChange)(nil),           // 165: muster.api.v1.PolicyChange
-	(Drill_Kind)(0),                // 166: muster.api.v1.Drill.Kind
-	(*ReadOptions)(nil),            // 167: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 168: muster.api.v1.ReadInfo
-	(*Protection)(nil),             // 169: muster.api.v1.Protection
-	(*Page)(nil),                   // 170: muster.api.v1.Page
-	(*TaskExit)(nil),               // 171: muster.api.v1.TaskExit
+	(*JobRole)(nil),                // 157: muster.api.v1.JobRole
+	(*Revision)(nil),               // 158: muster.api.v1.Revision
+	(*Fence)(nil),                  // 159: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 160: muster.api.v1.ResumePoint
+	(*FiniteLoss)(nil),             // 161: muster.api.v1.FiniteLoss
+	(*Drill)(nil),                  // 162: muster.api.v1.Drill
+	(*Finding)(nil),                // 163: muster.api.v1.Finding
+	(*TrainingEnd)(nil),            // 164: muster.api.v1.TrainingEnd
+	(*AttemptRoles)(nil),           // 165: muster.api.v1.AttemptRoles
+	(*ErrorDetail)(nil),            // 166: muster.api.v1.ErrorDetail
+	(*PolicyChange)(nil),           // 167: muster.api.v1.PolicyChange
+	(*RoleChange)(nil),             // 168: muster.api.v1.RoleChange
+	(Drill_Kind)(0),                // 169: muster.api.v1.Drill.Kind
+	(*ReadOptions)(nil),            // 170: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 171: muster.api.v1.ReadInfo
+	(*Protection)(nil),             // 172: muster.api.v1.Protection
+	(*Page)(nil),                   // 173: muster.api.v1.Page
+	(*TaskExit)(nil),               // 174: muster.api.v1.TaskExit
+	(*GetRolesRequest)(nil),        // 175: muster.api.v1.GetRolesRequest
+	(*GetRolesResponse)(nil),       // 176: muster.api.v1.GetRolesResponse
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
@@ -16893,274 +16974,279 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	10,  // 54: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
 	48,  // 55: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
 	55,  // 56: muster.api.v1.JobSpec.evaluation:type_name -> muster.api.v1.EvaluationOptions
-	54,  // 57: muster.api.v1.EvaluationOptions.job:type_name -> muster.api.v1.JobSpec
-	11,  // 58: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
-	1,   // 59: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
-	2,   // 60: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	152, // 61: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	152, // 62: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	152, // 63: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	152, // 64: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	152, // 65: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
-	38,  // 66: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
-	61,  // 67: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	118, // 68: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	157, // 69: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	119, // 70: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	120, // 71: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	121, // 72: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
-	16,  // 73: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
-	50,  // 74: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
-	48,  // 75: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
-	60,  // 76: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	76,  // 77: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
-	70,  // 78: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
-	126, // 79: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
-	127, // 80: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
-	129, // 81: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
-	152, // 82: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
-	133, // 83: muster.api.v1.JobStatus.cap:type_name -> muster.api.v1.TimeCap
-	134, // 84: muster.api.v1.JobStatus.end_warning:type_name -> muster.api.v1.EndWarning
-	132, // 85: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
-	131, // 86: muster.api.v1.JobStatus.interruptions:type_name -> muster.api.v1.Interruptions
-	1,   // 87: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
-	56,  // 88: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
-	19,  // 89: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
-	20,  // 90: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	157, // 91: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
-	54,  // 92: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
-	58,  // 93: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
-	59,  // 94: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
-	63,  // 95: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
-	65,  // 96: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
-	64,  // 97: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	152, // 98: muster.api.v1.SignalOrder.time:type_name -> google.protobuf.Timestamp
-	157, // 99: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	158, // 100: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
-	12,  // 101: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
-	66,  // 102: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
-	67,  // 103: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	152, // 104: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	152, // 105: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	152, // 106: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
-	3,   // 107: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
-	68,  // 108: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
-	1,   // 109: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	80,  // 110: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	79,  // 111: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	80,  // 112: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	152, // 113: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	159, // 114: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
-	4,   // 115: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	152, // 116: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
-	37,  // 117: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
-	39,  // 118: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	152, // 119: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	118, // 120: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	157, // 121: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	78,  // 122: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	159, // 123: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	72,  // 124: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	70,  // 125: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	122, // 126: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
-	130, // 127: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	141, // 128: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
-	135, // 129: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	139, // 130: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	140, // 131: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	95,  // 132: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
-	159, // 133: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
-	138, // 134: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
-	160, // 135: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	120, // 136: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
-	124, // 137: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
-	40,  // 138: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
-	31,  // 139: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
-	141, // 140: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
-	141, // 141: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
-	161, // 142: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
-	162, // 143: muster.api.v1.Attempt.findings:type_name -> muster.api.v1.Finding
-	163, // 144: muster.api.v1.Attempt.training_end:type_name -> muster.api.v1.TrainingEnd
-	13,  // 145: muster.api.v1.Attempt.notice_sight:type_name -> muster.api.v1.NoticeSight
-	152, // 146: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	71,  // 147: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	152, // 148: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	76,  // 149: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	74,  // 150: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	75,  // 151: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	73,  // 152: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	152, // 153: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	21,  // 154: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	152, // 155: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	152, // 156: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	152, // 157: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	152, // 158: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	77,  // 159: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	14,  // 160: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	152, // 161: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	65,  // 162: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	82,  // 163: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	54,  // 164: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	148, // 165: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	82,  // 166: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
-	84,  // 167: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	157, // 168: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	164, // 169: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	88,  // 170: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	164, // 171: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	157, // 172: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 173: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	152, // 174: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	152, // 175: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	87,  // 176: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	97,  // 177: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	152, // 178: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	152, // 179: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	44,  // 180: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	90,  // 181: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	96,  // 182: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	91,  // 183: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	92,  // 184: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	93,  // 185: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	146, // 186: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	165, // 187: muster.api.v1.UpdateJobRequest.policy:type_name -> muster.api.v1.PolicyChange
-	87,  // 188: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	54,  // 189: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	94,  // 190: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	35,  // 191: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	156, // 192: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	166, // 193: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
-	93,  // 194: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	152, // 195: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	57,  // 196: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	164, // 197: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	157, // 198: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	167, // 199: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	62,  // 200: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	69,  // 201: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	109, // 202: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	168, // 203: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	101, // 204: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	169, // 205: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
-	149, // 206: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	88,  // 207: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	170, // 208: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	167, // 209: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	62,  // 210: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	109, // 211: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	168, // 212: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	88,  // 213: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	157, // 214: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	62,  // 215: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	109, // 216: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	157, // 217: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	44,  // 218: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	47,  // 219: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	106, // 220: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	53,  // 221: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	107, // 222: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	157, // 223: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	106, // 224: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	15,  // 225: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	66,  // 226: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	171, // 227: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	152, // 228: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	152, // 229: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	152, // 230: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	67,  // 231: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	15,  // 232: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	108, // 233: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	152, // 234: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	152, // 235: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	43,  // 236: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	63,  // 237: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	48,  // 238: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	159, // 239: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	122, // 240: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	39,  // 241: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	40,  // 242: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
-	139, // 243: muster.api.v1.Step.divergence:type_name -> muster.api.v1.BadOutput
-	152, // 244: muster.api.v1.Step.end_order_time:type_name -> google.protobuf.Timestamp
-	118, // 245: muster.api.v1.Step.suspension:type_name -> muster.api.v1.Suspension
-	106, // 246: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	109, // 247: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	101, // 248: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	157, // 249: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	167, // 250: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	109, // 251: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	101, // 252: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	168, // 253: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	157, // 254: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	167, // 255: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	168, // 256: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	152, // 257: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	152, // 258: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	152, // 259: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	152, // 260: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 261: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	123, // 262: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	152, // 263: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 264: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 265: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	22,  // 266: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	126, // 267: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	23,  // 268: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	150, // 269: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
-	151, // 270: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
-	151, // 271: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
-	24,  // 272: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
-	152, // 273: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
-	152, // 274: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
-	128, // 275: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	152, // 276: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
-	25,  // 277: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	152, // 278: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
-	152, // 279: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
-	152, // 280: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
-	152, // 281: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
-	26,  // 282: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	152, // 283: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	27,  // 284: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
-	152, // 285: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
-	152, // 286: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	136, // 287: muster.api.v1.ProgressSample.loss_range:type_name -> muster.api.v1.LossRange
-	137, // 288: muster.api.v1.LossRange.rise:type_name -> muster.api.v1.LossRise
-	28,  // 289: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	152, // 290: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	152, // 291: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	152, // 292: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	143, // 293: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	144, // 294: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	142, // 295: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
-	152, // 296: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	145, // 297: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	125, // 298: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
-	24,  // 299: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
-	81,  // 300: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	85,  // 301: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	89,  // 302: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	99,  // 303: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	102, // 304: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	104, // 305: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	110, // 306: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	112, // 307: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	114, // 308: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	116, // 309: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	83,  // 310: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	86,  // 311: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	98,  // 312: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	100, // 313: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	103, // 314: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	105, // 315: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	111, // 316: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	113, // 317: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	115, // 318: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	117, // 319: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	310, // [310:320] is the sub-list for method output_type
-	300, // [300:310] is the sub-list for method input_type
-	300, // [300:300] is the sub-list for extension type_name
-	300, // [300:300] is the sub-list for extension extendee
-	0,   // [0:300] is the sub-list for field type_name
+	157, // 57: muster.api.v1.JobSpec.roles:type_name -> muster.api.v1.JobRole
+	54,  // 58: muster.api.v1.EvaluationOptions.job:type_name -> muster.api.v1.JobSpec
+	11,  // 59: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
+	1,   // 60: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
+	2,   // 61: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
+	152, // 62: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	152, // 63: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	152, // 64: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	152, // 65: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	152, // 66: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	38,  // 67: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
+	61,  // 68: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
+	118, // 69: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	158, // 70: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	119, // 71: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	120, // 72: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	121, // 73: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	16,  // 74: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
+	50,  // 75: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
+	48,  // 76: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
+	60,  // 77: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
+	76,  // 78: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
+	70,  // 79: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
+	126, // 80: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
+	127, // 81: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
+	129, // 82: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
+	152, // 83: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
+	133, // 84: muster.api.v1.JobStatus.cap:type_name -> muster.api.v1.TimeCap
+	134, // 85: muster.api.v1.JobStatus.end_warning:type_name -> muster.api.v1.EndWarning
+	132, // 86: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	131, // 87: muster.api.v1.JobStatus.interruptions:type_name -> muster.api.v1.Interruptions
+	1,   // 88: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
+	56,  // 89: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
+	19,  // 90: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
+	20,  // 91: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
+	158, // 92: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	54,  // 93: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
+	58,  // 94: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
+	59,  // 95: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
+	63,  // 96: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
+	65,  // 97: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
+	64,  // 98: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
+	152, // 99: muster.api.v1.SignalOrder.time:type_name -> google.protobuf.Timestamp
+	158, // 100: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	159, // 101: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	12,  // 102: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
+	66,  // 103: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
+	67,  // 104: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
+	152, // 105: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	152, // 106: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	152, // 107: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	3,   // 108: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
+	68,  // 109: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
+	1,   // 110: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
+	80,  // 111: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	79,  // 112: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	80,  // 113: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	152, // 114: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	160, // 115: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	4,   // 116: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
+	152, // 117: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	37,  // 118: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
+	39,  // 119: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
+	152, // 120: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	118, // 121: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	158, // 122: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	78,  // 123: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	160, // 124: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	72,  // 125: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	70,  // 126: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	122, // 127: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	130, // 128: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	141, // 129: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	135, // 130: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	139, // 131: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	140, // 132: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	95,  // 133: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
+	160, // 134: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	138, // 135: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
+	161, // 136: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	120, // 137: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
+	124, // 138: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
+	40,  // 139: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
+	31,  // 140: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
+	141, // 141: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
+	141, // 142: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
+	162, // 143: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
+	163, // 144: muster.api.v1.Attempt.findings:type_name -> muster.api.v1.Finding
+	164, // 145: muster.api.v1.Attempt.training_end:type_name -> muster.api.v1.TrainingEnd
+	13,  // 146: muster.api.v1.Attempt.notice_sight:type_name -> muster.api.v1.NoticeSight
+	165, // 147: muster.api.v1.Attempt.roles:type_name -> muster.api.v1.AttemptRoles
+	152, // 148: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	71,  // 149: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	152, // 150: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	76,  // 151: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	74,  // 152: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	75,  // 153: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	73,  // 154: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	152, // 155: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	21,  // 156: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	152, // 157: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	152, // 158: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	152, // 159: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	152, // 160: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	77,  // 161: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	14,  // 162: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	152, // 163: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	65,  // 164: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	82,  // 165: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	54,  // 166: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	148, // 167: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	82,  // 168: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
+	84,  // 169: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	158, // 170: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	166, // 171: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	88,  // 172: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	166, // 173: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	158, // 174: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 175: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	152, // 176: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	152, // 177: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	87,  // 178: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	97,  // 179: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	152, // 180: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	152, // 181: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	44,  // 182: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	90,  // 183: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	96,  // 184: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	91,  // 185: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	92,  // 186: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	93,  // 187: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	146, // 188: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	167, // 189: muster.api.v1.UpdateJobRequest.policy:type_name -> muster.api.v1.PolicyChange
+	168, // 190: muster.api.v1.UpdateJobRequest.role:type_name -> muster.api.v1.RoleChange
+	87,  // 191: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	54,  // 192: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	94,  // 193: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	35,  // 194: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	156, // 195: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	169, // 196: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
+	93,  // 197: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	152, // 198: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	57,  // 199: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	166, // 200: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	158, // 201: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	170, // 202: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	62,  // 203: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	69,  // 204: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	109, // 205: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	171, // 206: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	101, // 207: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	172, // 208: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
+	149, // 209: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	88,  // 210: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	173, // 211: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	170, // 212: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	62,  // 213: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	109, // 214: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	171, // 215: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	88,  // 216: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	158, // 217: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	62,  // 218: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	109, // 219: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	158, // 220: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	44,  // 221: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	47,  // 222: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	106, // 223: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	53,  // 224: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	107, // 225: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	158, // 226: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	106, // 227: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	15,  // 228: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	66,  // 229: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	174, // 230: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	152, // 231: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	152, // 232: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	152, // 233: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	67,  // 234: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	15,  // 235: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	108, // 236: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	152, // 237: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	152, // 238: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	43,  // 239: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	63,  // 240: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	48,  // 241: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	160, // 242: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	122, // 243: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	39,  // 244: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	40,  // 245: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
+	139, // 246: muster.api.v1.Step.divergence:type_name -> muster.api.v1.BadOutput
+	152, // 247: muster.api.v1.Step.end_order_time:type_name -> google.protobuf.Timestamp
+	118, // 248: muster.api.v1.Step.suspension:type_name -> muster.api.v1.Suspension
+	106, // 249: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	109, // 250: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	101, // 251: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	158, // 252: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	170, // 253: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	109, // 254: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	101, // 255: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	171, // 256: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	158, // 257: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	170, // 258: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	171, // 259: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	152, // 260: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	152, // 261: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	152, // 262: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	152, // 263: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 264: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	123, // 265: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	152, // 266: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 267: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 268: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	22,  // 269: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	126, // 270: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	23,  // 271: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	150, // 272: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	151, // 273: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	151, // 274: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	24,  // 275: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
+	152, // 276: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	152, // 277: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	128, // 278: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	152, // 279: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	25,  // 280: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	152, // 281: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
+	152, // 282: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
+	152, // 283: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
+	152, // 284: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
+	26,  // 285: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	152, // 286: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	27,  // 287: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
+	152, // 288: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
+	152, // 289: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	136, // 290: muster.api.v1.ProgressSample.loss_range:type_name -> muster.api.v1.LossRange
+	137, // 291: muster.api.v1.LossRange.rise:type_name -> muster.api.v1.LossRise
+	28,  // 292: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	152, // 293: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	152, // 294: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	152, // 295: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	143, // 296: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	144, // 297: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	142, // 298: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	152, // 299: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	145, // 300: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	125, // 301: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	24,  // 302: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	81,  // 303: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	85,  // 304: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	89,  // 305: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	99,  // 306: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	102, // 307: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	104, // 308: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	110, // 309: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	112, // 310: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	175, // 311: muster.api.v1.JobService.GetRoles:input_type -> muster.api.v1.GetRolesRequest
+	114, // 312: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	116, // 313: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	83,  // 314: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	86,  // 315: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	98,  // 316: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	100, // 317: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	103, // 318: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	105, // 319: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	111, // 320: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	113, // 321: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	176, // 322: muster.api.v1.JobService.GetRoles:output_type -> muster.api.v1.GetRolesResponse
+	115, // 323: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	117, // 324: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	314, // [314:325] is the sub-list for method output_type
+	303, // [303:314] is the sub-list for method input_type
+	303, // [303:303] is the sub-list for extension type_name
+	303, // [303:303] is the sub-list for extension extendee
+	0,   // [0:303] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -17173,6 +17259,7 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_exit_proto_init()
 	file_muster_api_v1_policy_proto_init()
 	file_muster_api_v1_protection_proto_init()
+	file_muster_api_v1_role_proto_init()
 	file_muster_api_v1_job_proto_msgTypes[6].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[15].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[19].OneofWrappers = []any{}
@@ -17212,10 +17299,12 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_Restart)(nil),
 		(*UpdateJobRequest_Annotation)(nil),
 		(*UpdateJobRequest_Policy)(nil),
+		(*UpdateJobRequest_Role)(nil),
 	}
 	file_muster_api_v1_job_proto_msgTypes[64].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[66].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[67].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[77].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[83].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[87].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[99].OneofWrappers = []any{}

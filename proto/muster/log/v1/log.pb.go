@@ -151,6 +151,7 @@ type Command struct {
 	//	*Command_ReviewRepair
 	//	*Command_ReviewRun
 	//	*Command_ResolveDependencies
+	//	*Command_ReviewRoles
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -762,6 +763,15 @@ func (x *Command) GetResolveDependencies() *ResolveDependencies {
 	return nil
 }
 
+func (x *Command) GetReviewRoles() *ReviewRoles {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ReviewRoles); ok {
+			return x.ReviewRoles
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1051,6 +1061,11 @@ type Command_ResolveDependencies struct {
 	ResolveDependencies *ResolveDependencies `protobuf:"bytes,910,opt,name=resolve_dependencies,json=resolveDependencies,proto3,oneof"`
 }
 
+type Command_ReviewRoles struct {
+	// Do what is due for the roles of a running attempt (feature level 13).
+	ReviewRoles *ReviewRoles `protobuf:"bytes,700,opt,name=review_roles,json=reviewRoles,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -1165,6 +1180,8 @@ func (*Command_ReviewRun) isCommand_Op() {}
 
 func (*Command_ResolveDependencies) isCommand_Op() {}
 
+func (*Command_ReviewRoles) isCommand_Op() {}
+
 // ObserveAttempt replaces the observations of a running attempt.
 type ObserveAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1252,7 +1269,9 @@ type ReplaceNodes struct {
 	// Replacements for the first of those, in the same order: spares of the attempt, or free nodes. The other slots stay vacant.
 	Joining *v1.Placement `protobuf:"bytes,5,opt,name=joining,proto3" json:"joining,omitempty"`
 	// Nodes of stopped groups that move into the vacant slots of leaving, in the same order; joining is then unset (feature level 10).
-	Moving        []uint32 `protobuf:"varint,6,rep,packed,name=moving,proto3" json:"moving,omitempty"`
+	Moving []uint32 `protobuf:"varint,6,rep,packed,name=moving,proto3" json:"moving,omitempty"`
+	// Set if joining becomes new replicas of the role with this index; leaving is then empty (feature level 13).
+	GrownRole     *uint32 `protobuf:"varint,700,opt,name=grown_role,json=grownRole,proto3,oneof" json:"grown_role,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1327,6 +1346,13 @@ func (x *ReplaceNodes) GetMoving() []uint32 {
 		return x.Moving
 	}
 	return nil
+}
+
+func (x *ReplaceNodes) GetGrownRole() uint32 {
+	if x != nil && x.GrownRole != nil {
+		return *x.GrownRole
+	}
+	return 0
 }
 
 // ChangeSpares changes the spare nodes of a running attempt. That is how a job gets the nodes to grow on, or to move to, before it is stopped.
@@ -3302,6 +3328,7 @@ type TaskReport struct {
 	//	*TaskReport_TrainingEnd
 	//	*TaskReport_LastLosses
 	//	*TaskReport_EvaluatedReplaced
+	//	*TaskReport_Readiness
 	Event         isTaskReport_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3527,6 +3554,15 @@ func (x *TaskReport) GetEvaluatedReplaced() bool {
 	return false
 }
 
+func (x *TaskReport) GetReadiness() *Readiness {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_Readiness); ok {
+			return x.Readiness
+		}
+	}
+	return nil
+}
+
 type isTaskReport_Event interface {
 	isTaskReport_Event()
 }
@@ -3621,6 +3657,11 @@ type TaskReport_EvaluatedReplaced struct {
 	EvaluatedReplaced bool `protobuf:"varint,421,opt,name=evaluated_replaced,json=evaluatedReplaced,proto3,oneof"`
 }
 
+type TaskReport_Readiness struct {
+	// A replica has become ready, or has stopped being ready. Only its first node reports that (feature level 13).
+	Readiness *Readiness `protobuf:"bytes,700,opt,name=readiness,proto3,oneof"`
+}
+
 func (*TaskReport_StepEnded) isTaskReport_Event() {}
 
 func (*TaskReport_AttemptReaped) isTaskReport_Event() {}
@@ -3656,6 +3697,8 @@ func (*TaskReport_TrainingEnd) isTaskReport_Event() {}
 func (*TaskReport_LastLosses) isTaskReport_Event() {}
 
 func (*TaskReport_EvaluatedReplaced) isTaskReport_Event() {}
+
+func (*TaskReport_Readiness) isTaskReport_Event() {}
 
 // CheckpointSeen reports a checkpoint that the agent found in a directory that the job declared. It is entered under the line's fence.
 type CheckpointSeen struct {
@@ -8102,13 +8145,141 @@ func (x *ReviewAttempt) GetUnfenced() []uint32 {
 	return nil
 }
 
+// Readiness is a change in the result of a replica's probe.
+type Readiness struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The replica's step, which may be the batch script.
+	StepId uint32 `protobuf:"varint,1,opt,name=step_id,json=stepId,proto3" json:"step_id,omitempty"`
+	// The probe succeeds.
+	IsReady bool `protobuf:"varint,2,opt,name=is_ready,json=isReady,proto3" json:"is_ready,omitempty"`
+	// $MUSTER_PORT on this node.
+	Port uint32 `protobuf:"varint,3,opt,name=port,proto3" json:"port,omitempty"`
+	// Why the probe fails.
+	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Readiness) Reset() {
+	*x = Readiness{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Readiness) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Readiness) ProtoMessage() {}
+
+func (x *Readiness) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Readiness.ProtoReflect.Descriptor instead.
+func (*Readiness) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *Readiness) GetStepId() uint32 {
+	if x != nil {
+		return x.StepId
+	}
+	return 0
+}
+
+func (x *Readiness) GetIsReady() bool {
+	if x != nil {
+		return x.IsReady
+	}
+	return false
+}
+
+func (x *Readiness) GetPort() uint32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+func (x *Readiness) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// ReviewRoles is about an attempt in which time has passed for a role, or a node of one was drained.
+type ReviewRoles struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Job id.
+	JobId uint32 `protobuf:"varint,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Fencing token of the attempt.
+	Fence         *v1.Fence `protobuf:"bytes,2,opt,name=fence,proto3" json:"fence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReviewRoles) Reset() {
+	*x = ReviewRoles{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReviewRoles) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReviewRoles) ProtoMessage() {}
+
+func (x *ReviewRoles) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReviewRoles.ProtoReflect.Descriptor instead.
+func (*ReviewRoles) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *ReviewRoles) GetJobId() uint32 {
+	if x != nil {
+		return x.JobId
+	}
+	return 0
+}
+
+func (x *ReviewRoles) GetFence() *v1.Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
 var File_muster_log_v1_log_proto protoreflect.FileDescriptor
 
 const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x1cmuster/api/v1/incident.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x1amuster/api/v1/policy.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xd8 \n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\x9a!\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -8188,7 +8359,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\rreview_repair\x185 \x01(\v2\x1b.muster.log.v1.ReviewRepairH\x00R\freviewRepair\x12:\n" +
 	"\n" +
 	"review_run\x18\xf4\x03 \x01(\v2\x18.muster.log.v1.ReviewRunH\x00R\treviewRun\x12X\n" +
-	"\x14resolve_dependencies\x18\x8e\a \x01(\v2\".muster.log.v1.ResolveDependenciesH\x00R\x13resolveDependenciesB\x04\n" +
+	"\x14resolve_dependencies\x18\x8e\a \x01(\v2\".muster.log.v1.ResolveDependenciesH\x00R\x13resolveDependencies\x12@\n" +
+	"\freview_roles\x18\xbc\x05 \x01(\v2\x1a.muster.log.v1.ReviewRolesH\x00R\vreviewRolesB\x04\n" +
 	"\x02op\"\xad\x01\n" +
 	"\x0eObserveAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
@@ -8196,7 +8368,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"stragglers\x18\x03 \x03(\v2\x18.muster.api.v1.StragglerR\n" +
 	"stragglers\x12\x1e\n" +
-	"\vgpus_idle_s\x18\x04 \x01(\rR\tgpusIdleS\"\xd7\x01\n" +
+	"\vgpus_idle_s\x18\x04 \x01(\rR\tgpusIdleS\"\x8b\x02\n" +
 	"\fReplaceNodes\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12\x1e\n" +
@@ -8205,7 +8377,10 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"generation\x12\x18\n" +
 	"\aleaving\x18\x04 \x03(\rR\aleaving\x122\n" +
 	"\ajoining\x18\x05 \x01(\v2\x18.muster.api.v1.PlacementR\ajoining\x12\x16\n" +
-	"\x06moving\x18\x06 \x03(\rR\x06moving\"\x97\x01\n" +
+	"\x06moving\x18\x06 \x03(\rR\x06moving\x12#\n" +
+	"\n" +
+	"grown_role\x18\xbc\x05 \x01(\rH\x00R\tgrownRole\x88\x01\x01B\r\n" +
+	"\v_grown_role\"\x97\x01\n" +
 	"\fChangeSpares\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12*\n" +
@@ -8378,7 +8553,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05fence\x18\x03 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12.\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x18.muster.api.v1.StepStateR\x05state\x12\x1a\n" +
 	"\bsentence\x18\x05 \x01(\tR\bsentence\x12\"\n" +
-	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\xf2\t\n" +
+	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\xad\n" +
+	"\n" +
 	"\n" +
 	"TaskReport\x12\x1d\n" +
 	"\n" +
@@ -8409,7 +8585,8 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\ftraining_end\x18\x11 \x01(\v2\x1a.muster.api.v1.TrainingEndH\x00R\vtrainingEnd\x12;\n" +
 	"\vlast_losses\x18\x1e \x01(\v2\x18.muster.api.v1.LossRangeH\x00R\n" +
 	"lastLosses\x120\n" +
-	"\x12evaluated_replaced\x18\xa5\x03 \x01(\bH\x00R\x11evaluatedReplacedB\a\n" +
+	"\x12evaluated_replaced\x18\xa5\x03 \x01(\bH\x00R\x11evaluatedReplaced\x129\n" +
+	"\treadiness\x18\xbc\x05 \x01(\v2\x18.muster.log.v1.ReadinessH\x00R\treadinessB\a\n" +
 	"\x05event\"y\n" +
 	"\x0eCheckpointSeen\x129\n" +
 	"\n" +
@@ -8751,7 +8928,15 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\rReviewAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x1a\n" +
-	"\bunfenced\x18\x03 \x03(\rR\bunfencedB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
+	"\bunfenced\x18\x03 \x03(\rR\bunfenced\"m\n" +
+	"\tReadiness\x12\x17\n" +
+	"\astep_id\x18\x01 \x01(\rR\x06stepId\x12\x19\n" +
+	"\bis_ready\x18\x02 \x01(\bR\aisReady\x12\x12\n" +
+	"\x04port\x18\x03 \x01(\rR\x04port\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"P\n" +
+	"\vReviewRoles\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
+	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fenceB8Z6github.com/muster-hpc/muster/proto/muster/log/v1;logv1b\x06proto3"
 
 var (
 	file_muster_log_v1_log_proto_rawDescOnce sync.Once
@@ -8765,7 +8950,7 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
@@ -8845,122 +9030,124 @@ var file_muster_log_v1_log_proto_goTypes = []any{
 	(*SnapshotTrailer)(nil),             // 75: muster.log.v1.SnapshotTrailer
 	(*ReviewRun)(nil),                   // 76: muster.log.v1.ReviewRun
 	(*ReviewAttempt)(nil),               // 77: muster.log.v1.ReviewAttempt
-	(*timestamppb.Timestamp)(nil),       // 78: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 79: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 80: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 81: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 82: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 83: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 84: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 85: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 86: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 87: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 88: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 89: muster.log.v1.AcknowledgeWebhook
-	(*AnnounceAttention)(nil),           // 90: muster.log.v1.AnnounceAttention
-	(*RecordAudit)(nil),                 // 91: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 92: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 93: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 94: muster.api.v1.Fence
-	(*v1.Straggler)(nil),                // 95: muster.api.v1.Straggler
-	(*v1.Placement)(nil),                // 96: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 97: muster.api.v1.ErrorDetail
-	(*v1.Revision)(nil),                 // 98: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 99: muster.api.v1.SubmitResult
-	(*v1.ArrayElements)(nil),            // 100: muster.api.v1.ArrayElements
-	(*v1.Configuration)(nil),            // 101: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 102: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 103: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 104: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 105: muster.log.v1.SubmissionKey
-	(*v1.UpdateJobRequest)(nil),         // 106: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 107: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 108: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 109: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 110: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 111: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 112: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 113: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 114: muster.api.v1.InfrastructureFault
-	(*v1.BadOutput)(nil),                // 115: muster.api.v1.BadOutput
-	(*v1.PairAnswer)(nil),               // 116: muster.api.v1.PairAnswer
-	(*v1.AttemptWarning)(nil),           // 117: muster.api.v1.AttemptWarning
-	(*v1.Finding)(nil),                  // 118: muster.api.v1.Finding
-	(*v1.TrainingEnd)(nil),              // 119: muster.api.v1.TrainingEnd
-	(*v1.LossRange)(nil),                // 120: muster.api.v1.LossRange
-	(*v1.Checkpoint)(nil),               // 121: muster.api.v1.Checkpoint
-	(*v1.FiniteLoss)(nil),               // 122: muster.api.v1.FiniteLoss
-	(*v1.TaskExit)(nil),                 // 123: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 124: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 125: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 126: muster.api.v1.StorageFault
-	(*v1.ProgramError)(nil),             // 127: muster.api.v1.ProgramError
-	(v1.NoticeSight)(0),                 // 128: muster.api.v1.NoticeSight
-	(*v1.GpuUsage)(nil),                 // 129: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 130: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 131: muster.api.v1.Stack
-	(*v1.CollectiveLag)(nil),            // 132: muster.api.v1.CollectiveLag
-	(*v1.WorkSigns)(nil),                // 133: muster.api.v1.WorkSigns
-	(*v1.RepairResult)(nil),             // 134: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 135: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 136: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 137: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 138: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 139: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 140: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 141: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 142: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 143: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 144: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 145: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 146: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 147: muster.api.v1.ChangeAccountsRequest
-	(*v1.FollowedFile)(nil),             // 148: muster.api.v1.FollowedFile
-	(*v1.PutBlobRequest)(nil),           // 149: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 150: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 151: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 152: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 153: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 154: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 155: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 156: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 157: muster.api.v1.Account
-	(*v1.User)(nil),                     // 158: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 159: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 160: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 161: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 162: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 163: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 164: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 165: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 166: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 167: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 168: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 169: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 170: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 171: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 172: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 173: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 174: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 175: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 176: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 177: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 178: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 179: muster.api.v1.PoolStatus
-	(*MachineRecord)(nil),               // 180: muster.log.v1.MachineRecord
-	(*v1.ReservationUsage)(nil),         // 181: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 182: muster.api.v1.Incident
-	(*v1.NodeEvent)(nil),                // 183: muster.api.v1.NodeEvent
-	(*v1.Job)(nil),                      // 184: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 185: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 186: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 187: muster.api.v1.Node
+	(*Readiness)(nil),                   // 78: muster.log.v1.Readiness
+	(*ReviewRoles)(nil),                 // 79: muster.log.v1.ReviewRoles
+	(*timestamppb.Timestamp)(nil),       // 80: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 81: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 82: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 83: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 84: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 85: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 86: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 87: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 88: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 89: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 90: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 91: muster.log.v1.AcknowledgeWebhook
+	(*AnnounceAttention)(nil),           // 92: muster.log.v1.AnnounceAttention
+	(*RecordAudit)(nil),                 // 93: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 94: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 95: muster.log.v1.ChangePower
+	(*v1.Fence)(nil),                    // 96: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 97: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 98: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 99: muster.api.v1.ErrorDetail
+	(*v1.Revision)(nil),                 // 100: muster.api.v1.Revision
+	(*v1.SubmitResult)(nil),             // 101: muster.api.v1.SubmitResult
+	(*v1.ArrayElements)(nil),            // 102: muster.api.v1.ArrayElements
+	(*v1.Configuration)(nil),            // 103: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 104: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 105: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 106: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 107: muster.log.v1.SubmissionKey
+	(*v1.UpdateJobRequest)(nil),         // 108: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 109: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 110: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 111: muster.api.v1.ResumePoint
+	(v1.FailureClass)(0),                // 112: muster.api.v1.FailureClass
+	(*v1.StepSpec)(nil),                 // 113: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 114: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 115: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 116: muster.api.v1.InfrastructureFault
+	(*v1.BadOutput)(nil),                // 117: muster.api.v1.BadOutput
+	(*v1.PairAnswer)(nil),               // 118: muster.api.v1.PairAnswer
+	(*v1.AttemptWarning)(nil),           // 119: muster.api.v1.AttemptWarning
+	(*v1.Finding)(nil),                  // 120: muster.api.v1.Finding
+	(*v1.TrainingEnd)(nil),              // 121: muster.api.v1.TrainingEnd
+	(*v1.LossRange)(nil),                // 122: muster.api.v1.LossRange
+	(*v1.Checkpoint)(nil),               // 123: muster.api.v1.Checkpoint
+	(*v1.FiniteLoss)(nil),               // 124: muster.api.v1.FiniteLoss
+	(*v1.TaskExit)(nil),                 // 125: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 126: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 127: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 128: muster.api.v1.StorageFault
+	(*v1.ProgramError)(nil),             // 129: muster.api.v1.ProgramError
+	(v1.NoticeSight)(0),                 // 130: muster.api.v1.NoticeSight
+	(*v1.GpuUsage)(nil),                 // 131: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 132: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 133: muster.api.v1.Stack
+	(*v1.CollectiveLag)(nil),            // 134: muster.api.v1.CollectiveLag
+	(*v1.WorkSigns)(nil),                // 135: muster.api.v1.WorkSigns
+	(*v1.RepairResult)(nil),             // 136: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 137: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 138: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 139: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 140: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 141: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 142: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 143: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 144: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 145: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 146: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 147: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 148: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 149: muster.api.v1.ChangeAccountsRequest
+	(*v1.FollowedFile)(nil),             // 150: muster.api.v1.FollowedFile
+	(*v1.PutBlobRequest)(nil),           // 151: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 152: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 153: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 154: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 155: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 156: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 157: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 158: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 159: muster.api.v1.Account
+	(*v1.User)(nil),                     // 160: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 161: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 162: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 163: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 164: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 165: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 166: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 167: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 168: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 169: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 170: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 171: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 172: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 173: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 174: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 175: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 176: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 177: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 178: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 179: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 180: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 181: muster.api.v1.PoolStatus
+	(*MachineRecord)(nil),               // 182: muster.log.v1.MachineRecord
+	(*v1.ReservationUsage)(nil),         // 183: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 184: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 185: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 186: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 187: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 188: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 189: muster.api.v1.Node
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	78,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	79,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	80,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	80,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	81,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	82,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
 	14,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
 	16,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
 	17,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
@@ -8992,23 +9179,23 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	59,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
 	60,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
 	62,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	81,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	82,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	83,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	84,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
 	49,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
 	63,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
 	64,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
 	65,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	83,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	84,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	85,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	86,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	87,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	88,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	89,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	90,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
-	91,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	92,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	93,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	85,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	86,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	87,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	88,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	89,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	90,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	91,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	92,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
+	93,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	94,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	95,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
 	41,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
 	4,   // 53: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
 	3,   // 54: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
@@ -9018,202 +9205,205 @@ var file_muster_log_v1_log_proto_depIdxs = []int32{
 	33,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
 	76,  // 59: muster.log.v1.Command.review_run:type_name -> muster.log.v1.ReviewRun
 	8,   // 60: muster.log.v1.Command.resolve_dependencies:type_name -> muster.log.v1.ResolveDependencies
-	94,  // 61: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
-	95,  // 62: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
-	94,  // 63: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
-	96,  // 64: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
-	94,  // 65: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	96,  // 66: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	97,  // 67: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	98,  // 68: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	99,  // 69: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	97,  // 70: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	6,   // 71: muster.log.v1.Result.remainder:type_name -> muster.log.v1.Remainder
-	100, // 72: muster.log.v1.Remainder.elements:type_name -> muster.api.v1.ArrayElements
-	7,   // 73: muster.log.v1.Remainder.bookmark:type_name -> muster.log.v1.Bookmark
-	101, // 74: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	13,  // 75: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	78,  // 76: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	98,  // 77: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	11,  // 78: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	78,  // 79: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	12,  // 80: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	12,  // 81: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	102, // 82: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	103, // 83: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	15,  // 84: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	104, // 85: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	105, // 86: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	100, // 87: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	7,   // 88: muster.log.v1.CancelJobs.bookmark:type_name -> muster.log.v1.Bookmark
-	106, // 89: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	98,  // 90: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	7,   // 91: muster.log.v1.UpdateJobs.bookmark:type_name -> muster.log.v1.Bookmark
-	96,  // 92: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	96,  // 93: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	94,  // 94: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	107, // 95: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	21,  // 96: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	108, // 97: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	109, // 98: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	19,  // 99: muster.log.v1.StartAttempt.packed:type_name -> muster.log.v1.PackedPorts
-	94,  // 100: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	110, // 101: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	78,  // 102: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	111, // 103: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	15,  // 104: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	104, // 105: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	94,  // 106: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	107, // 107: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	19,  // 108: muster.log.v1.StartStep.packed:type_name -> muster.log.v1.PackedPorts
-	94,  // 109: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	112, // 110: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	94,  // 111: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	30,  // 112: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	31,  // 113: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	34,  // 114: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	27,  // 115: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	28,  // 116: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	29,  // 117: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	113, // 118: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	114, // 119: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	32,  // 120: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
-	115, // 121: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
-	109, // 122: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
-	116, // 123: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
-	117, // 124: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
-	118, // 125: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
-	119, // 126: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
-	120, // 127: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
-	121, // 128: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	78,  // 129: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
-	122, // 130: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	78,  // 131: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
-	120, // 132: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
-	123, // 133: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	78,  // 134: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	124, // 135: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	125, // 136: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	126, // 137: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	98,  // 138: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	127, // 139: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
-	128, // 140: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
-	129, // 141: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	130, // 142: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	78,  // 143: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	131, // 144: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	132, // 145: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
-	133, // 146: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
-	134, // 147: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	126, // 148: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	135, // 149: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	26,  // 150: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	135, // 151: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	136, // 152: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	134, // 153: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	137, // 154: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	135, // 155: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	42,  // 156: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	98,  // 157: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	138, // 158: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	78,  // 159: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	78,  // 160: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	121, // 161: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	139, // 162: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	94,  // 163: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	140, // 164: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	141, // 165: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	142, // 166: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	143, // 167: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	144, // 168: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	145, // 169: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	146, // 170: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	101, // 171: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	98,  // 172: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	147, // 173: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	148, // 174: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
-	149, // 175: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	150, // 176: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	57,  // 177: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	56,  // 178: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	94,  // 179: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	151, // 180: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	152, // 181: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	78,  // 182: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	147, // 183: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	153, // 184: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	98,  // 185: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	154, // 186: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	155, // 187: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	156, // 188: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	98,  // 189: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	157, // 190: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	158, // 191: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	159, // 192: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	160, // 193: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	161, // 194: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	162, // 195: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	163, // 196: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	155, // 197: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	164, // 198: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	165, // 199: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	166, // 200: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	167, // 201: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	168, // 202: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	169, // 203: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	170, // 204: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	171, // 205: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	172, // 206: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	173, // 207: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	174, // 208: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	175, // 209: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	176, // 210: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	177, // 211: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	178, // 212: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	179, // 213: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	180, // 214: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
-	61,  // 215: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	181, // 216: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	182, // 217: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	183, // 218: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
-	9,   // 219: muster.log.v1.Entry.dependency_review:type_name -> muster.log.v1.DependencyReview
-	79,  // 220: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 221: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	78,  // 222: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	78,  // 223: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	98,  // 224: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	78,  // 225: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	101, // 226: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	98,  // 227: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	78,  // 228: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	98,  // 229: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	78,  // 230: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	11,  // 231: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	13,  // 232: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	43,  // 233: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	69,  // 234: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	74,  // 235: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	70,  // 236: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	184, // 237: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	185, // 238: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	186, // 239: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	187, // 240: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	150, // 241: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	68,  // 242: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	67,  // 243: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	75,  // 244: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	73,  // 245: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	72,  // 246: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	66,  // 247: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	98,  // 248: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	121, // 249: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	98,  // 250: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	98,  // 251: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	252, // [252:252] is the sub-list for method output_type
-	252, // [252:252] is the sub-list for method input_type
-	252, // [252:252] is the sub-list for extension type_name
-	252, // [252:252] is the sub-list for extension extendee
-	0,   // [0:252] is the sub-list for field type_name
+	79,  // 61: muster.log.v1.Command.review_roles:type_name -> muster.log.v1.ReviewRoles
+	96,  // 62: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	97,  // 63: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	96,  // 64: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	98,  // 65: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	96,  // 66: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	98,  // 67: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	99,  // 68: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	100, // 69: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	101, // 70: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	99,  // 71: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	6,   // 72: muster.log.v1.Result.remainder:type_name -> muster.log.v1.Remainder
+	102, // 73: muster.log.v1.Remainder.elements:type_name -> muster.api.v1.ArrayElements
+	7,   // 74: muster.log.v1.Remainder.bookmark:type_name -> muster.log.v1.Bookmark
+	103, // 75: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	13,  // 76: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	80,  // 77: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	100, // 78: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	11,  // 79: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	80,  // 80: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	12,  // 81: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	12,  // 82: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	104, // 83: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	105, // 84: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	15,  // 85: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	106, // 86: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	107, // 87: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	102, // 88: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	7,   // 89: muster.log.v1.CancelJobs.bookmark:type_name -> muster.log.v1.Bookmark
+	108, // 90: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	100, // 91: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	7,   // 92: muster.log.v1.UpdateJobs.bookmark:type_name -> muster.log.v1.Bookmark
+	98,  // 93: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	98,  // 94: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	96,  // 95: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	109, // 96: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	21,  // 97: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	110, // 98: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	111, // 99: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	19,  // 100: muster.log.v1.StartAttempt.packed:type_name -> muster.log.v1.PackedPorts
+	96,  // 101: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	112, // 102: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	80,  // 103: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	113, // 104: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	15,  // 105: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	106, // 106: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	96,  // 107: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	109, // 108: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	19,  // 109: muster.log.v1.StartStep.packed:type_name -> muster.log.v1.PackedPorts
+	96,  // 110: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	114, // 111: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	96,  // 112: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	30,  // 113: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	31,  // 114: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	34,  // 115: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	27,  // 116: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	28,  // 117: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	29,  // 118: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	115, // 119: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	116, // 120: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	32,  // 121: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
+	117, // 122: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
+	111, // 123: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
+	118, // 124: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
+	119, // 125: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
+	120, // 126: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
+	121, // 127: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
+	122, // 128: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
+	78,  // 129: muster.log.v1.TaskReport.readiness:type_name -> muster.log.v1.Readiness
+	123, // 130: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	80,  // 131: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
+	124, // 132: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	80,  // 133: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
+	122, // 134: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
+	125, // 135: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	80,  // 136: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	126, // 137: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	127, // 138: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	128, // 139: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	100, // 140: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	129, // 141: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
+	130, // 142: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
+	131, // 143: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	132, // 144: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	80,  // 145: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	133, // 146: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	134, // 147: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
+	135, // 148: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
+	136, // 149: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	128, // 150: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	137, // 151: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	26,  // 152: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	137, // 153: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	138, // 154: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	136, // 155: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	139, // 156: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	137, // 157: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	42,  // 158: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	100, // 159: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	140, // 160: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	80,  // 161: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	80,  // 162: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	123, // 163: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	141, // 164: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	96,  // 165: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	142, // 166: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	143, // 167: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	144, // 168: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	145, // 169: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	146, // 170: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	147, // 171: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	148, // 172: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	103, // 173: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	100, // 174: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	149, // 175: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	150, // 176: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
+	151, // 177: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	152, // 178: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	57,  // 179: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	56,  // 180: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	96,  // 181: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	153, // 182: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	154, // 183: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	80,  // 184: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	149, // 185: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	155, // 186: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	100, // 187: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	156, // 188: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	157, // 189: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	158, // 190: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	100, // 191: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	159, // 192: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	160, // 193: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	161, // 194: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	162, // 195: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	163, // 196: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	164, // 197: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	165, // 198: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	157, // 199: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	166, // 200: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	167, // 201: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	168, // 202: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	169, // 203: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	170, // 204: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	171, // 205: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	172, // 206: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	173, // 207: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	174, // 208: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	175, // 209: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	176, // 210: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	177, // 211: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	178, // 212: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	179, // 213: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	180, // 214: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	181, // 215: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	182, // 216: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
+	61,  // 217: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	183, // 218: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	184, // 219: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	185, // 220: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	9,   // 221: muster.log.v1.Entry.dependency_review:type_name -> muster.log.v1.DependencyReview
+	81,  // 222: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	5,   // 223: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	80,  // 224: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	80,  // 225: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	100, // 226: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	80,  // 227: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	103, // 228: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	100, // 229: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	80,  // 230: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	100, // 231: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	80,  // 232: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	11,  // 233: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	13,  // 234: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	43,  // 235: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	69,  // 236: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	74,  // 237: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	70,  // 238: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	186, // 239: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	187, // 240: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	188, // 241: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	189, // 242: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	152, // 243: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	68,  // 244: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	67,  // 245: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	75,  // 246: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	73,  // 247: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	72,  // 248: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	66,  // 249: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	100, // 250: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	123, // 251: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	100, // 252: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	100, // 253: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	96,  // 254: muster.log.v1.ReviewRoles.fence:type_name -> muster.api.v1.Fence
+	255, // [255:255] is the sub-list for method output_type
+	255, // [255:255] is the sub-list for method input_type
+	255, // [255:255] is the sub-list for extension type_name
+	255, // [255:255] is the sub-list for extension extendee
+	0,   // [0:255] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -9290,7 +9480,9 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ReviewRepair)(nil),
 		(*Command_ReviewRun)(nil),
 		(*Command_ResolveDependencies)(nil),
+		(*Command_ReviewRoles)(nil),
 	}
+	file_muster_log_v1_log_proto_msgTypes[3].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[16].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[18].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[26].OneofWrappers = []any{
@@ -9312,6 +9504,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_TrainingEnd)(nil),
 		(*TaskReport_LastLosses)(nil),
 		(*TaskReport_EvaluatedReplaced)(nil),
+		(*TaskReport_Readiness)(nil),
 	}
 	file_muster_log_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
 	file_muster_log_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
@@ -9381,7 +9574,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   78,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

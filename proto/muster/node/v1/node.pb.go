@@ -2038,9 +2038,13 @@ type DesiredAttempt struct {
 	// The entries that have a kept_copy; only on its first node, which removes a copy that is of no more use (feature level 13).
 	Copied []*v1.Checkpoint `protobuf:"bytes,563,rep,name=copied,proto3" json:"copied,omitempty"`
 	// The program was seen to go on from resume; only if copied has entries (feature level 13).
-	HasResumed    bool `protobuf:"varint,564,opt,name=has_resumed,json=hasResumed,proto3" json:"has_resumed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HasResumed bool `protobuf:"varint,564,opt,name=has_resumed,json=hasResumed,proto3" json:"has_resumed,omitempty"`
+	// The job's roles, for the members file. The nodes of a large service do not get them (feature level 13).
+	Roles []*v1.RoleStatus `protobuf:"bytes,700,rep,name=roles,proto3" json:"roles,omitempty"`
+	// AttemptRoles.generation of roles.
+	RolesGeneration uint32 `protobuf:"varint,701,opt,name=roles_generation,json=rolesGeneration,proto3" json:"roles_generation,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DesiredAttempt) Reset() {
@@ -2477,6 +2481,20 @@ func (x *DesiredAttempt) GetHasResumed() bool {
 		return x.HasResumed
 	}
 	return false
+}
+
+func (x *DesiredAttempt) GetRoles() []*v1.RoleStatus {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *DesiredAttempt) GetRolesGeneration() uint32 {
+	if x != nil {
+		return x.RolesGeneration
+	}
+	return 0
 }
 
 // DesiredWatch is what a node needs of a ProgressWatch.
@@ -4965,7 +4983,7 @@ var File_muster_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x19muster/node/v1/node.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x1amuster/api/v1/repair.proto\x1a\x17muster/log/v1/log.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x1cmuster/node/v1/witness.proto\"\xc6\x02\n" +
+	"\x19muster/node/v1/node.proto\x12\x0emuster.node.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x17muster/api/v1/job.proto\x1a\x1amuster/api/v1/repair.proto\x1a\x18muster/api/v1/role.proto\x1a\x17muster/log/v1/log.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x1cmuster/node/v1/witness.proto\"\xc6\x02\n" +
 	"\vJoinRequest\x12+\n" +
 	"\x04spec\x18\x01 \x01(\v2\x17.muster.api.v1.NodeSpecR\x04spec\x123\n" +
 	"\binstance\x18\x02 \x01(\v2\x17.muster.api.v1.InstanceR\binstance\x12$\n" +
@@ -5116,7 +5134,7 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"\x04rank\x18\x04 \x01(\rR\x04rank\x12%\n" +
 	"\x0emaster_address\x18\x05 \x01(\tR\rmasterAddress\x12\x1f\n" +
 	"\vmaster_port\x18\x06 \x01(\rR\n" +
-	"masterPort\"\x95\x15\n" +
+	"masterPort\"\xf3\x15\n" +
 	"\x0eDesiredAttempt\x12$\n" +
 	"\x03job\x18\x01 \x01(\v2\x12.muster.api.v1.JobR\x03job\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12-\n" +
@@ -5189,7 +5207,9 @@ const file_muster_node_v1_node_proto_rawDesc = "" +
 	"endangered\x122\n" +
 	"\x06copied\x18\xb3\x04 \x03(\v2\x19.muster.api.v1.CheckpointR\x06copied\x12 \n" +
 	"\vhas_resumed\x18\xb4\x04 \x01(\bR\n" +
-	"hasResumed\"\xf5\x01\n" +
+	"hasResumed\x120\n" +
+	"\x05roles\x18\xbc\x05 \x03(\v2\x19.muster.api.v1.RoleStatusR\x05roles\x12*\n" +
+	"\x10roles_generation\x18\xbd\x05 \x01(\rR\x0frolesGeneration\"\xf5\x01\n" +
 	"\fDesiredWatch\x12@\n" +
 	"\x0elast_sign_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\flastSignTime\x12#\n" +
 	"\rmeasures_work\x18\x02 \x01(\bR\fmeasuresWork\x12.\n" +
@@ -5529,13 +5549,14 @@ var file_muster_node_v1_node_proto_goTypes = []any{
 	(*v1.Suspension)(nil),          // 78: muster.api.v1.Suspension
 	(*v1.NodeChange)(nil),          // 79: muster.api.v1.NodeChange
 	(*v11.Ledger)(nil),             // 80: muster.log.v1.Ledger
-	(*timestamppb.Timestamp)(nil),  // 81: google.protobuf.Timestamp
-	(*v1.HostAccess)(nil),          // 82: muster.api.v1.HostAccess
-	(*v11.Restore)(nil),            // 83: muster.log.v1.Restore
-	(*WitnessList)(nil),            // 84: muster.node.v1.WitnessList
-	(*v1.NodeRepair)(nil),          // 85: muster.api.v1.NodeRepair
-	(*v1.TaskExit)(nil),            // 86: muster.api.v1.TaskExit
-	(v1.CredentialOrigin)(0),       // 87: muster.api.v1.CredentialOrigin
+	(*v1.RoleStatus)(nil),          // 81: muster.api.v1.RoleStatus
+	(*timestamppb.Timestamp)(nil),  // 82: google.protobuf.Timestamp
+	(*v1.HostAccess)(nil),          // 83: muster.api.v1.HostAccess
+	(*v11.Restore)(nil),            // 84: muster.log.v1.Restore
+	(*WitnessList)(nil),            // 85: muster.node.v1.WitnessList
+	(*v1.NodeRepair)(nil),          // 86: muster.api.v1.NodeRepair
+	(*v1.TaskExit)(nil),            // 87: muster.api.v1.TaskExit
+	(v1.CredentialOrigin)(0),       // 88: muster.api.v1.CredentialOrigin
 }
 var file_muster_node_v1_node_proto_depIdxs = []int32{
 	54,  // 0: muster.node.v1.JoinRequest.spec:type_name -> muster.api.v1.NodeSpec
@@ -5602,79 +5623,80 @@ var file_muster_node_v1_node_proto_depIdxs = []int32{
 	74,  // 61: muster.node.v1.DesiredAttempt.evaluated:type_name -> muster.api.v1.Checkpoint
 	74,  // 62: muster.node.v1.DesiredAttempt.endangered:type_name -> muster.api.v1.Checkpoint
 	74,  // 63: muster.node.v1.DesiredAttempt.copied:type_name -> muster.api.v1.Checkpoint
-	81,  // 64: muster.node.v1.DesiredWatch.last_sign_time:type_name -> google.protobuf.Timestamp
-	74,  // 65: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
-	58,  // 66: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
-	21,  // 67: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
-	17,  // 68: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
-	59,  // 69: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
-	57,  // 70: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
-	81,  // 71: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
-	10,  // 72: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
-	12,  // 73: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
-	56,  // 74: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
-	82,  // 75: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
-	83,  // 76: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
-	84,  // 77: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
-	81,  // 78: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
-	85,  // 79: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
-	53,  // 80: muster.node.v1.SyncResponse.lists:type_name -> muster.node.v1.SyncResponse.ListsEntry
-	1,   // 81: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
-	26,  // 82: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
-	1,   // 83: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
-	1,   // 84: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
-	86,  // 85: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
-	86,  // 86: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
-	9,   // 87: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
-	55,  // 88: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
-	81,  // 89: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
-	37,  // 90: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
-	75,  // 91: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
-	25,  // 92: muster.node.v1.FanOutRequest.read:type_name -> muster.node.v1.ReadOutputRequest
-	28,  // 93: muster.node.v1.FanOutRequest.write:type_name -> muster.node.v1.WriteInputRequest
-	44,  // 94: muster.node.v1.FanOutRequest.targets:type_name -> muster.node.v1.FanOutTarget
-	26,  // 95: muster.node.v1.FanOutTarget.offsets:type_name -> muster.node.v1.OutputOffset
-	46,  // 96: muster.node.v1.FanOutResponse.events:type_name -> muster.node.v1.FanOutEvent
-	27,  // 97: muster.node.v1.FanOutEvent.output:type_name -> muster.node.v1.ReadOutputResponse
-	3,   // 98: muster.node.v1.FanOutEvent.result:type_name -> muster.node.v1.FanOutEvent.Result
-	81,  // 99: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
-	81,  // 100: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
-	81,  // 101: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
-	2,   // 102: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
-	87,  // 103: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
-	14,  // 104: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
-	24,  // 105: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
-	4,   // 106: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
-	14,  // 107: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
-	51,  // 108: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
-	39,  // 109: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
-	41,  // 110: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
-	25,  // 111: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
-	28,  // 112: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
-	30,  // 113: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
-	32,  // 114: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
-	34,  // 115: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
-	36,  // 116: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
-	43,  // 117: muster.node.v1.NodeService.FanOut:input_type -> muster.node.v1.FanOutRequest
-	47,  // 118: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
-	6,   // 119: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
-	24,  // 120: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
-	52,  // 121: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
-	40,  // 122: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
-	42,  // 123: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
-	27,  // 124: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
-	29,  // 125: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
-	31,  // 126: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
-	33,  // 127: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
-	35,  // 128: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
-	38,  // 129: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
-	45,  // 130: muster.node.v1.NodeService.FanOut:output_type -> muster.node.v1.FanOutResponse
-	48,  // 131: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
-	119, // [119:132] is the sub-list for method output_type
-	106, // [106:119] is the sub-list for method input_type
-	106, // [106:106] is the sub-list for extension type_name
-	106, // [106:106] is the sub-list for extension extendee
-	0,   // [0:106] is the sub-list for field type_name
+	81,  // 64: muster.node.v1.DesiredAttempt.roles:type_name -> muster.api.v1.RoleStatus
+	82,  // 65: muster.node.v1.DesiredWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	74,  // 66: muster.node.v1.DesiredRetention.prunable:type_name -> muster.api.v1.Checkpoint
+	58,  // 67: muster.node.v1.SyncResponse.revision:type_name -> muster.api.v1.Revision
+	21,  // 68: muster.node.v1.SyncResponse.desired:type_name -> muster.node.v1.DesiredAttempt
+	17,  // 69: muster.node.v1.SyncResponse.grant:type_name -> muster.node.v1.Grant
+	59,  // 70: muster.node.v1.SyncResponse.members:type_name -> muster.api.v1.Member
+	57,  // 71: muster.node.v1.SyncResponse.settings:type_name -> muster.api.v1.Settings
+	82,  // 72: muster.node.v1.SyncResponse.controller_time:type_name -> google.protobuf.Timestamp
+	10,  // 73: muster.node.v1.SyncResponse.questions:type_name -> muster.node.v1.PeerQuestion
+	12,  // 74: muster.node.v1.SyncResponse.peer_book:type_name -> muster.node.v1.PeerBook
+	56,  // 75: muster.node.v1.SyncResponse.position:type_name -> muster.log.v1.Position
+	83,  // 76: muster.node.v1.SyncResponse.host_access:type_name -> muster.api.v1.HostAccess
+	84,  // 77: muster.node.v1.SyncResponse.restore:type_name -> muster.log.v1.Restore
+	85,  // 78: muster.node.v1.SyncResponse.witnesses:type_name -> muster.node.v1.WitnessList
+	82,  // 79: muster.node.v1.SyncResponse.state_time:type_name -> google.protobuf.Timestamp
+	86,  // 80: muster.node.v1.SyncResponse.repair:type_name -> muster.api.v1.NodeRepair
+	53,  // 81: muster.node.v1.SyncResponse.lists:type_name -> muster.node.v1.SyncResponse.ListsEntry
+	1,   // 82: muster.node.v1.ReadOutputRequest.stream:type_name -> muster.node.v1.OutputStream
+	26,  // 83: muster.node.v1.ReadOutputRequest.offsets:type_name -> muster.node.v1.OutputOffset
+	1,   // 84: muster.node.v1.OutputOffset.stream:type_name -> muster.node.v1.OutputStream
+	1,   // 85: muster.node.v1.ReadOutputResponse.stream:type_name -> muster.node.v1.OutputStream
+	87,  // 86: muster.node.v1.ReadOutputResponse.exits:type_name -> muster.api.v1.TaskExit
+	87,  // 87: muster.node.v1.ReadOutputResponse.ended:type_name -> muster.api.v1.TaskExit
+	9,   // 88: muster.node.v1.StatusResponse.actual:type_name -> muster.node.v1.ActualAttempt
+	55,  // 89: muster.node.v1.StatusResponse.instance:type_name -> muster.api.v1.Instance
+	82,  // 90: muster.node.v1.PutFileRequest.modified:type_name -> google.protobuf.Timestamp
+	37,  // 91: muster.node.v1.GetUsageResponse.tasks:type_name -> muster.node.v1.TaskUsage
+	75,  // 92: muster.node.v1.HeartbeatResponse.notice:type_name -> muster.api.v1.Notice
+	25,  // 93: muster.node.v1.FanOutRequest.read:type_name -> muster.node.v1.ReadOutputRequest
+	28,  // 94: muster.node.v1.FanOutRequest.write:type_name -> muster.node.v1.WriteInputRequest
+	44,  // 95: muster.node.v1.FanOutRequest.targets:type_name -> muster.node.v1.FanOutTarget
+	26,  // 96: muster.node.v1.FanOutTarget.offsets:type_name -> muster.node.v1.OutputOffset
+	46,  // 97: muster.node.v1.FanOutResponse.events:type_name -> muster.node.v1.FanOutEvent
+	27,  // 98: muster.node.v1.FanOutEvent.output:type_name -> muster.node.v1.ReadOutputResponse
+	3,   // 99: muster.node.v1.FanOutEvent.result:type_name -> muster.node.v1.FanOutEvent.Result
+	82,  // 100: muster.node.v1.VouchResponse.expires:type_name -> google.protobuf.Timestamp
+	82,  // 101: muster.node.v1.UserToken.issued:type_name -> google.protobuf.Timestamp
+	82,  // 102: muster.node.v1.UserToken.expires:type_name -> google.protobuf.Timestamp
+	2,   // 103: muster.node.v1.UserToken.audience:type_name -> muster.node.v1.TokenAudience
+	88,  // 104: muster.node.v1.UserToken.origin:type_name -> muster.api.v1.CredentialOrigin
+	14,  // 105: muster.node.v1.SyncsRequest.sync:type_name -> muster.node.v1.SyncRequest
+	24,  // 106: muster.node.v1.SyncsResponse.sync:type_name -> muster.node.v1.SyncResponse
+	4,   // 107: muster.node.v1.AgentService.Join:input_type -> muster.node.v1.JoinRequest
+	14,  // 108: muster.node.v1.AgentService.Sync:input_type -> muster.node.v1.SyncRequest
+	51,  // 109: muster.node.v1.AgentService.Syncs:input_type -> muster.node.v1.SyncsRequest
+	39,  // 110: muster.node.v1.PeerService.Lease:input_type -> muster.node.v1.LeaseRequest
+	41,  // 111: muster.node.v1.ProgressService.Heartbeat:input_type -> muster.node.v1.HeartbeatRequest
+	25,  // 112: muster.node.v1.NodeService.ReadOutput:input_type -> muster.node.v1.ReadOutputRequest
+	28,  // 113: muster.node.v1.NodeService.WriteInput:input_type -> muster.node.v1.WriteInputRequest
+	30,  // 114: muster.node.v1.NodeService.Status:input_type -> muster.node.v1.StatusRequest
+	32,  // 115: muster.node.v1.NodeService.ResizeTerminal:input_type -> muster.node.v1.ResizeTerminalRequest
+	34,  // 116: muster.node.v1.NodeService.PutFile:input_type -> muster.node.v1.PutFileRequest
+	36,  // 117: muster.node.v1.NodeService.GetUsage:input_type -> muster.node.v1.GetUsageRequest
+	43,  // 118: muster.node.v1.NodeService.FanOut:input_type -> muster.node.v1.FanOutRequest
+	47,  // 119: muster.node.v1.VouchService.Vouch:input_type -> muster.node.v1.VouchRequest
+	6,   // 120: muster.node.v1.AgentService.Join:output_type -> muster.node.v1.JoinResponse
+	24,  // 121: muster.node.v1.AgentService.Sync:output_type -> muster.node.v1.SyncResponse
+	52,  // 122: muster.node.v1.AgentService.Syncs:output_type -> muster.node.v1.SyncsResponse
+	40,  // 123: muster.node.v1.PeerService.Lease:output_type -> muster.node.v1.LeaseResponse
+	42,  // 124: muster.node.v1.ProgressService.Heartbeat:output_type -> muster.node.v1.HeartbeatResponse
+	27,  // 125: muster.node.v1.NodeService.ReadOutput:output_type -> muster.node.v1.ReadOutputResponse
+	29,  // 126: muster.node.v1.NodeService.WriteInput:output_type -> muster.node.v1.WriteInputResponse
+	31,  // 127: muster.node.v1.NodeService.Status:output_type -> muster.node.v1.StatusResponse
+	33,  // 128: muster.node.v1.NodeService.ResizeTerminal:output_type -> muster.node.v1.ResizeTerminalResponse
+	35,  // 129: muster.node.v1.NodeService.PutFile:output_type -> muster.node.v1.PutFileResponse
+	38,  // 130: muster.node.v1.NodeService.GetUsage:output_type -> muster.node.v1.GetUsageResponse
+	45,  // 131: muster.node.v1.NodeService.FanOut:output_type -> muster.node.v1.FanOutResponse
+	48,  // 132: muster.node.v1.VouchService.Vouch:output_type -> muster.node.v1.VouchResponse
+	120, // [120:133] is the sub-list for method output_type
+	107, // [107:120] is the sub-list for method input_type
+	107, // [107:107] is the sub-list for extension type_name
+	107, // [107:107] is the sub-list for extension extendee
+	0,   // [0:107] is the sub-list for field type_name
 }
 
 func init() { file_muster_node_v1_node_proto_init() }

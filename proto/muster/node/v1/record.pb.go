@@ -204,7 +204,9 @@ type StepRecord struct {
 	// Processes of it that nothing ends: what they may use is given to nobody before they are gone.
 	Stuck []*StuckProcess `protobuf:"bytes,9,rep,name=stuck,proto3" json:"stuck,omitempty"`
 	// The name service's answer for the job's owner, for an agent that restarts while the directory is down. Unset for an unknown user.
-	User          *UserRecord `protobuf:"bytes,10,opt,name=user,proto3" json:"user,omitempty"`
+	User *UserRecord `protobuf:"bytes,10,opt,name=user,proto3" json:"user,omitempty"`
+	// $MUSTER_PORT of a replica's step; 0 for another step.
+	ServicePort   uint32 `protobuf:"varint,700,opt,name=service_port,json=servicePort,proto3" json:"service_port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -307,6 +309,13 @@ func (x *StepRecord) GetUser() *UserRecord {
 		return x.User
 	}
 	return nil
+}
+
+func (x *StepRecord) GetServicePort() uint32 {
+	if x != nil {
+		return x.ServicePort
+	}
+	return 0
 }
 
 // UserRecord is a user as the node's name service knows them.
@@ -989,7 +998,7 @@ const file_muster_node_v1_record_proto_rawDesc = "" +
 	" \x01(\bR\fleftOnNotice\x12;\n" +
 	"\fpublications\x18\v \x03(\v2\x17.muster.api.v1.RevisionR\fpublications\x127\n" +
 	"\tcommitted\x18\f \x01(\v2\x19.muster.api.v1.CheckpointR\tcommitted\x124\n" +
-	"\tgpu_usage\x18\r \x01(\v2\x17.muster.api.v1.GpuUsageR\bgpuUsage\"\xe7\x02\n" +
+	"\tgpu_usage\x18\r \x01(\v2\x17.muster.api.v1.GpuUsageR\bgpuUsage\"\x8b\x03\n" +
 	"\n" +
 	"StepRecord\x124\n" +
 	"\x05order\x18\x01 \x01(\v2\x1e.muster.node.v1.DesiredAttemptR\x05order\x12/\n" +
@@ -1002,7 +1011,8 @@ const file_muster_node_v1_record_proto_rawDesc = "" +
 	"\x03gid\x18\b \x01(\rR\x03gid\x122\n" +
 	"\x05stuck\x18\t \x03(\v2\x1c.muster.node.v1.StuckProcessR\x05stuck\x12.\n" +
 	"\x04user\x18\n" +
-	" \x01(\v2\x1a.muster.node.v1.UserRecordR\x04user\"^\n" +
+	" \x01(\v2\x1a.muster.node.v1.UserRecordR\x04user\x12\"\n" +
+	"\fservice_port\x18\xbc\x05 \x01(\rR\vservicePort\"^\n" +
 	"\n" +
 	"UserRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +

@@ -41,6 +41,8 @@ const (
 	JobServiceCreateStepProcedure = "/muster.api.v1.JobService/CreateStep"
 	// JobServiceGetStepProcedure is the procedure name of the JobService's GetStep RPC.
 	JobServiceGetStepProcedure = "/muster.api.v1.JobService/GetStep"
+	// JobServiceGetRolesProcedure is the procedure name of the JobService's GetRoles RPC.
+	JobServiceGetRolesProcedure = "/muster.api.v1.JobService/GetRoles"
 	// JobServicePublishOutputsProcedure is the procedure name of the JobService's PublishOutputs RPC.
 	JobServicePublishOutputsProcedure = "/muster.api.v1.JobService/PublishOutputs"
 	// JobServiceGetOutputsProcedure is the procedure name of the JobService's GetOutputs RPC.
@@ -115,6 +117,15 @@ var (
 			IdempotencyLevel: connect.IdempotencyNoSideEffects,
 		}
 	})
+	jobServiceGetRolesSpec = sync.OnceValue(func() connect.Spec {
+		lazyproto.Load()
+		return connect.Spec{
+			StreamType:       connect.StreamTypeUnary,
+			Schema:           v1.File_muster_api_v1_job_proto.Services().ByName("JobService").Methods().ByName("GetRoles"),
+			Procedure:        JobServiceGetRolesProcedure,
+			IdempotencyLevel: connect.IdempotencyNoSideEffects,
+		}
+	})
 	jobServicePublishOutputsSpec = sync.OnceValue(func() connect.Spec {
 		lazyproto.Load()
 		return connect.Spec{
@@ -156,6 +167,9 @@ type JobServiceClient interface {
 	// GetStep returns a step, and can wait for it to begin or end. Access is as for GetJob. It fails with NOT_FOUND (JOB_UNKNOWN,
 	// STEP_UNKNOWN).
 	GetStep(context.Context, *v1.GetStepRequest) (*v1.GetStepResponse, error)
+	// GetRoles returns the readiness and addresses of a job's roles, and can wait for a change. Access is as for GetJob. It fails with
+	// NOT_FOUND (JOB_UNKNOWN, ROLE_UNKNOWN). UpdateJob scales and updates a role.
+	GetRoles(context.Context, *v1.GetRolesRequest) (*v1.GetRolesResponse, error)
 	// PublishOutputs adds to the outputs of a running job. Only the job's owner may call it.
 	PublishOutputs(context.Context, *v1.PublishOutputsRequest) (*v1.PublishOutputsResponse, error)
 	// GetOutputs returns a job's outputs. Only the job's owner and operators may call it. It fails with NOT_FOUND (JOB_UNKNOWN).
@@ -210,6 +224,9 @@ type JobServiceHandler interface {
 	// GetStep returns a step, and can wait for it to begin or end. Access is as for GetJob. It fails with NOT_FOUND (JOB_UNKNOWN,
 	// STEP_UNKNOWN).
 	GetStep(context.Context, *v1.GetStepRequest) (*v1.GetStepResponse, error)
+	// GetRoles returns the readiness and addresses of a job's roles, and can wait for a change. Access is as for GetJob. It fails with
+	// NOT_FOUND (JOB_UNKNOWN, ROLE_UNKNOWN). UpdateJob scales and updates a role.
+	GetRoles(context.Context, *v1.GetRolesRequest) (*v1.GetRolesResponse, error)
 	// PublishOutputs adds to the outputs of a running job. Only the job's owner may call it.
 	PublishOutputs(context.Context, *v1.PublishOutputsRequest) (*v1.PublishOutputsResponse, error)
 	// GetOutputs returns a job's outputs. Only the job's owner and operators may call it. It fails with NOT_FOUND (JOB_UNKNOWN).
@@ -228,6 +245,7 @@ func RegisterJobServiceHandler(server *connect.Server, svc JobServiceHandler) {
 		connect.Method{Spec: jobServiceWatchJobsSpec(), Handler: adapter.watchJobs},
 		connect.Method{Spec: jobServiceCreateStepSpec(), Handler: adapter.createStep},
 		connect.Method{Spec: jobServiceGetStepSpec(), Handler: adapter.getStep},
+		connect.Method{Spec: jobServiceGetRolesSpec(), Handler: adapter.getRoles},
 		connect.Method{Spec: jobServicePublishOutputsSpec(), Handler: adapter.publishOutputs},
 		connect.Method{Spec: jobServiceGetOutputsSpec(), Handler: adapter.getOutputs},
 	)
@@ -281,6 +299,10 @@ func (UnimplementedJobServiceHandler) CreateStep(context.Context, *v1.CreateStep
 
 func (UnimplementedJobServiceHandler) GetStep(context.Context, *v1.GetStepRequest) (*v1.GetStepResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, "muster.api.v1.JobService.GetStep is not implemented")
+}
+
+func (UnimplementedJobServiceHandler) GetRoles(context.Context, *v1.GetRolesRequest) (*v1.GetRolesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, "muster.api.v1.JobService.GetRoles is not implemented")
 }
 
 func (UnimplementedJobServiceHandler) PublishOutputs(context.Context, *v1.PublishOutputsRequest) (*v1.PublishOutputsResponse, error) {
@@ -354,6 +376,14 @@ func (c *jobServiceClient) CreateStep(ctx context.Context, req *v1.CreateStepReq
 func (c *jobServiceClient) GetStep(ctx context.Context, req *v1.GetStepRequest) (*v1.GetStepResponse, error) {
 	var res v1.GetStepResponse
 	if err := c.client.CallUnary(ctx, jobServiceGetStepSpec(), req, &res); err != nil {
+		return nil, err
+	}
+	return &res, nil
+}
+
+func (c *jobServiceClient) GetRoles(ctx context.Context, req *v1.GetRolesRequest) (*v1.GetRolesResponse, error) {
+	var res v1.GetRolesResponse
+	if err := c.client.CallUnary(ctx, jobServiceGetRolesSpec(), req, &res); err != nil {
 		return nil, err
 	}
 	return &res, nil
@@ -463,6 +493,18 @@ func (h jobServiceHandler) getStep(ctx context.Context, _ connect.Spec, stream c
 		return err
 	}
 	res, err := h.svc.GetStep(ctx, &req)
+	if err != nil {
+		return err
+	}
+	return stream.Send(res)
+}
+
+func (h jobServiceHandler) getRoles(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	var req v1.GetRolesRequest
+	if err := stream.Receive(&req); err != nil {
+		return err
+	}
+	res, err := h.svc.GetRoles(ctx, &req)
 	if err != nil {
 		return err
 	}
