@@ -26,6 +26,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/nodes"
 	"github.com/muster-hpc/muster/cmd/muster/internal/policies"
 	"github.com/muster-hpc/muster/cmd/muster/internal/reports"
+	"github.com/muster-hpc/muster/cmd/muster/internal/roles"
 	"github.com/muster-hpc/muster/cmd/muster/internal/tools"
 	"github.com/muster-hpc/muster/fsm/replica"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
@@ -69,7 +70,7 @@ func newRoot(a *cli.App) *cobra.Command {
 	group("jobs", "Jobs (for users):",
 		jobs.SubmitCommand, jobs.RunCommand,
 		jobs.ListCommand, jobs.ShowCommand, jobs.WhyCommand, jobs.EventsCommand, jobs.LogsCommand, jobs.OutputCommand,
-		jobs.CancelCommand, jobs.HoldCommand, jobs.ReleaseCommand, jobs.RequeueCommand, containers.Command)
+		jobs.CancelCommand, jobs.HoldCommand, jobs.ReleaseCommand, jobs.RequeueCommand, roles.Command, containers.Command)
 	group("recovery", "Checkpoints and recovery (for users):",
 		checkpoints.Command, checkpoints.HeartbeatCommand, checkpoints.NoticeCommand, jobs.RestartCommand, jobs.ReplaceCommand,
 		policies.Command, drill.Command, reports.GoodputCommand, reports.UsageCommand, reports.PostmortemCommand, reports.FailuresCommand)

@@ -20,6 +20,8 @@ func Describe(v *state.View, job *apiv1.Job) (all []*apiv1.RoleStatus) {
 			Name: role.Name, Service: role.Service, Wanted: uint32(jobroles.CountWanted(job.Spec, role)), ReadyTimeoutS: jobroles.ReadyTimeoutS(role),
 		}
 		switch {
+		case !jobroles.HasReplicas(role):
+			status.IsOver, status.Message = true, "it has no readiness: declare --service or --ready for it"
 		case a.GetState() == records.AttemptRunning:
 			At(v, a, index).describe(status)
 		case state.Ended(job.Status.State):
@@ -36,10 +38,6 @@ func Describe(v *state.View, job *apiv1.Job) (all []*apiv1.RoleStatus) {
 }
 
 func (r *Role) describe(status *apiv1.RoleStatus) {
-	if !jobroles.HasReplicas(r.JobRole) {
-		status.Message = "it has no readiness: declare --service or --ready for it"
-		return
-	}
 	status.Wanted = uint32(r.Wanted())
 	reason, hasEnded := "", true
 	for position, replica := range r.State.Replicas {
