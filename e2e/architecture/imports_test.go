@@ -92,7 +92,7 @@ var rules = []rule{
 	{"proto/jobmemory", []string{"proto/muster/api"}},
 	{"proto/suspension", []string{"proto/muster/api"}},
 	{"proto/frameworks", []string{"proto/muster/api"}},
-	{"proto/policy", []string{"proto/muster/api"}},
+	{"proto/policy", []string{"proto/muster/api", "proto/jobroles"}},
 	{"proto/publication", []string{"proto/muster/api"}},
 	{"proto/dropped", []string{"proto/muster/api"}},
 	{"proto/losses", []string{"proto/muster/api"}},

@@ -108,6 +108,9 @@ func CheckSpec(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 			}
 		}
 	}
+	if refusal := checkRoles(spec); refusal != nil {
+		return refusal
+	}
 	if wrong := checkElastic(spec); wrong != "" {
 		return bad("recovery.elastic", "an elastic job %s", wrong)
 	}

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"errors"
 
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // TakesDefault reports whether a submitted job leaves it to its partition whether a policy applies.
 func TakesDefault(spec *apiv1.JobSpec) bool {
 	hasChosen := spec.Recovery != nil && spec.Recovery.AutoResume != nil || Observes(spec)
-	return !hasChosen && spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && spec.Requeue && !spec.NoKill
+	return !hasChosen && spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && spec.Requeue && !spec.NoKill && !jobroles.HasOnlyServices(spec)
 }
 
 // Complete gives a submitted job its whole policy, if one is going to apply. partition is its first one, and may be nil.

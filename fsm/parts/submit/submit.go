@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/parts/depend"
 	"github.com/muster-hpc/muster/fsm/quota"
 	"github.com/muster-hpc/muster/fsm/records"
+	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/requests"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -88,6 +89,10 @@ func (m *Manager) admitJob(spec *apiv1.JobSpec, owner *apiv1.JobOwner) (job *api
 	if refusal := ledger.AwaitPredecessor(m.Tx, spec); refusal != nil {
 		return nil, nil, refusal
 	}
+	if refusal := recovery.CheckNewRoles(spec); refusal != nil {
+		return nil, nil, refusal
+	}
+	recovery.FillRoles(spec)
 	admission.FillAccount(m.View(), spec, m.Caller())
 	hasOwnTimeout, takesDefault := silence.HasOwnTimeout(spec), policy.TakesDefault(spec)
 	diagnosis.FillAutoResume(spec, FirstPartitionOf(m.View(), spec))

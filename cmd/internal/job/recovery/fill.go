@@ -82,6 +82,9 @@ func (r *reader) fill(mode Mode, file *PolicyFile, given func(name string) []str
 		r.checkpoint.Directories = nil
 	}
 	for _, o := range Options {
+		if r.isForRole(o) {
+			continue
+		}
 		for _, text := range given(o.Name) {
 			if err := o.read(r, text); err != nil {
 				return fmt.Errorf("--%s=%s: %w", o.Name, text, err)
@@ -106,6 +109,8 @@ func (r *reader) fill(mode Mode, file *PolicyFile, given func(name string) []str
 	return nil
 }
 
+func (r *reader) isForRole(o Option) bool { return o.IsPerComponent && len(r.spec.Roles) > 0 }
+
 // check refuses options that together change nothing.
 func (r *reader) check(mode Mode, given func(name string) []string) error {
 	restarts, asker := r.restarts(), "--auto-resume"
@@ -121,7 +126,7 @@ func (r *reader) check(mode Mode, given func(name string) []string) error {
 		return errors.New("--on-failure restarts the job, but --no-requeue forbids it: omit one of them")
 	case mode != Usual && !restarts:
 		for _, o := range Options {
-			if !o.Restarts || o.Name == "on-failure" || o.Name == "auto-resume" || len(given(o.Name)) == 0 {
+			if !o.Restarts || r.isForRole(o) || o.Name == "on-failure" || o.Name == "auto-resume" || len(given(o.Name)) == 0 {
 				continue
 			}
 			if mode == Never {
@@ -135,6 +140,9 @@ func (r *reader) check(mode Mode, given func(name string) []string) error {
 	}
 	if r.spec.GetNoKill() && (r.policy.Elastic != nil || r.policy.GroupSize > 0) {
 		return errors.New("--no-kill goes on without a failed node, but --elastic and --group-size restart after one: omit --no-kill")
+	}
+	if r.replaces && len(r.spec.Roles) > 0 {
+		return errors.New("in a job with roles, --restart-scope=replica replaces a failed node: omit hardware:replace")
 	}
 	if r.replaces && r.policy.GroupSize == 0 {
 		return errors.New("hardware:replace needs --group-size, with which srun runs a separate copy of the program in each group; " +

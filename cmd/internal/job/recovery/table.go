@@ -21,6 +21,8 @@ type Option struct {
 	IsFixed bool
 	// IsForBatch marks an option that only batch jobs take.
 	IsForBatch bool
+	// IsPerComponent marks an option that belongs to a role if the job has roles. Fill does not read it then.
+	IsPerComponent bool
 	// IsFlag marks an option without a value.
 	IsFlag bool
 	// Implied is the value of an option that may be given without one.
@@ -45,8 +47,8 @@ var Options = []Option{
 		Help: "restart at any size within --nodes=MIN-MAX, instead of waiting for a node or being preempted, and grow again"},
 	{Name: "grow-interval", Meta: "TIME", Restarts: true, read: (*reader).growInterval,
 		Help: "with --elastic, how long the job runs before it restarts to grow (default: 30m)"},
-	{Name: "group-size", Meta: "N", IsFixed: true, Restarts: true, read: (*reader).groupSize,
-		Help: "divide the nodes into replica groups of N; a failed node is replaced while the job runs, and only its group restarts"},
+	{Name: "group-size", Meta: "N", IsFixed: true, IsPerComponent: true, Restarts: true, read: (*reader).groupSize,
+		Help: "divide the nodes into replica groups of N; a failed node is replaced while the job runs, and only its group restarts; in a role, the nodes of each replica"},
 	{Name: "stalled-tries", Meta: "N", Restarts: true, read: (*reader).stalledTries,
 		Help: "hold the job after N consecutive restarts without progress"},
 	{Name: "checkpoint-dir", Meta: "DIR", Repeats: true, read: (*reader).directory,

@@ -17,6 +17,9 @@ import (
 // maxWords bounds the work that one script causes; sbatch has fewer than 200 options.
 const maxWords = 10_000
 
+// scriptName stands for the script in messages.
+const scriptName = "script"
+
 // Directives is server.Directives.
 type Directives struct{}
 
@@ -43,7 +46,11 @@ func apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster *apiv1.Conf
 	if explicit.Kind != apiv1.JobKind_JOB_KIND_UNSPECIFIED && explicit.Kind != apiv1.JobKind_JOB_KIND_BATCH {
 		return nil, errors.New("only a batch job has a script; leave out apply_directives")
 	}
-	options, components, err := parse(job, cluster.GetSettings().GetJobOptions())
+	asked, err := readDirectives(job)
+	if err != nil {
+		return nil, err
+	}
+	options, components, err := parse(asked, cluster.GetSettings().GetJobOptions())
 	if err != nil {
 		return nil, err
 	}
@@ -64,14 +71,14 @@ func apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster *apiv1.Conf
 	first.PolicyText = job.PolicyText
 	first.Override = func(spec *apiv1.JobSpec) { overlay(spec, explicit) }
 	options = submit.Sbatch.GatherJobOptions(options, components)
-	spec, err := submit.Job(options, first)
+	spec, err := submit.Job(options, first, components...)
 	if err != nil {
-		return nil, err
+		return nil, submit.Locate(err, scriptName, asked.Lines)
 	}
 	overlayRecovery(spec, explicit)
 	if len(explicit.GetResources().GetComponents()) == 0 {
 		if err := submit.Together(spec, options, components, caller); err != nil {
-			return nil, err
+			return nil, submit.Locate(err, scriptName, asked.Lines)
 		}
 	}
 	variables := submit.Sbatch.StepDefaults(options, spec)
@@ -84,18 +91,19 @@ func apply(job *apiv1.JobSubmission, owner *apiv1.Principal, cluster *apiv1.Conf
 	return warnings, nil
 }
 
-// parse returns the options of a script's first component, and those of the others.
-func parse(job *apiv1.JobSubmission, site []*apiv1.SiteOption) (first *option.Set, more []*option.Set, err error) {
+func readDirectives(job *apiv1.JobSubmission) (directive.Options, error) {
 	if err := directive.Check(job.Script); err != nil {
-		return nil, nil, err
+		return directive.Options{}, err
 	}
-	asked, err := directive.Parse("script", job.Script, false)
-	if err != nil {
-		return nil, nil, err
-	}
+	asked, err := directive.Parse(scriptName, job.Script, false)
 	if job.PolicyText != "" { // The option has effects of its own, and its value names the text in errors.
 		asked.Words = append(asked.Words, "--policy=policy")
 	}
+	return asked, err
+}
+
+// parse returns the options of a script's first component, and those of the others.
+func parse(asked directive.Options, site []*apiv1.SiteOption) (first *option.Set, more []*option.Set, err error) {
 	table := submit.DirectiveTable(site)
 	var sets []*option.Set
 	total := 0

@@ -38,10 +38,21 @@ type Options struct {
 	Words []string
 	// More are those of further components of a heterogeneous job, which "#SBATCH hetjob" divides.
 	More [][]string
+	// Lines say where the words are written.
+	Lines []Line
+}
+
+// Line is one directive.
+type Line struct {
+	// Number counts the script's lines from 1, and Component its components from 0.
+	Number, Component int
+	// Words are the directive's.
+	Words []string
 }
 
 // add appends words to those of the present component.
-func (o *Options) add(words []string) {
+func (o *Options) add(number int, words []string) {
+	o.Lines = append(o.Lines, Line{Number: number, Component: len(o.More), Words: words})
 	if k := len(o.More) - 1; k >= 0 {
 		o.More[k] = append(o.More[k], words...)
 	} else {
@@ -94,7 +105,7 @@ func Parse(name string, script []byte, ignorePBS bool) (Options, error) {
 				o.More = append(o.More, nil)
 				continue
 			}
-			o.add(words)
+			o.add(number, words)
 		case strings.HasPrefix(text, "#BSUB") && !ignorePBS:
 			return o, refuse(fmt.Sprintf("%s: line %d: #BSUB is not supported: say it with an #SBATCH line, or give --ignore-pbs", name, number))
 		case strings.HasPrefix(text, "#PBS") && !ignorePBS:
@@ -106,7 +117,7 @@ func Parse(name string, script []byte, ignorePBS bool) (Options, error) {
 			if err != nil {
 				return o, err
 			}
-			o.add(translated)
+			o.add(number, translated)
 		}
 	}
 	return o, nil

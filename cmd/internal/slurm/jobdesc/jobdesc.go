@@ -201,14 +201,14 @@ func buildSpec(components []*component, owner *apiv1.Principal, now time.Time, r
 		Command: submit.Sbatch, Dir: dir, UID: owner.GetUid(), UserID: submit.OwnIDOnly(owner), Now: now, Remote: true,
 		Warn: func(message string) { result.warn(first.sourceOf(message), message) },
 	}
-	spec, err := submit.Job(first.options, caller)
-	if err != nil {
-		result.refuse(first.findCause(err, caller), err)
-		return nil
-	}
 	var others []*option.Set
 	for _, c := range components[1:] {
 		others = append(others, c.options)
+	}
+	spec, err := submit.Job(first.options, caller, others...)
+	if err != nil {
+		result.refuse(first.findCause(err, caller), err)
+		return nil
 	}
 	if err := submit.Together(spec, first.options, others, caller); err != nil {
 		result.refuse("jobs", err)

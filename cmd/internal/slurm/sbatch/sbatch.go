@@ -95,6 +95,7 @@ type Call struct {
 	source     source
 	// stray are the words of directives that are no options.
 	stray []string
+	lines []directive.Line
 }
 
 // Script returns the script's text.
@@ -134,7 +135,7 @@ func Read(s *session.Session, table *option.Table, line *option.Set, words []str
 	if err != nil {
 		return nil, err
 	}
-	return &Call{submit.Sbatch.GatherJobOptions(o, components), components, source, append(stray, others...)}, nil
+	return &Call{submit.Sbatch.GatherJobOptions(o, components), components, source, append(stray, others...), asked.Lines}, nil
 }
 
 // prepare turns a command line into a job.
@@ -158,7 +159,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 	if caller.Umask, err = jobUmask(s); err != nil {
 		return nil, err
 	}
-	spec, err := submit.Job(o, caller)
+	spec, err := submit.Job(o, caller, components...)
 	if err == nil {
 		err = submit.Together(spec, o, components, caller)
 	}
@@ -167,7 +168,7 @@ func prepare(s *session.Session, table *option.Table, line *option.Set, words []
 		return nil, &submit.Error{Text: "Invalid directive found in batch script: " + stray[0], Code: submit.CodeUsage}
 	}
 	if err != nil {
-		return nil, err
+		return nil, submit.Locate(err, source.name, call.lines)
 	}
 	for _, warning := range scriptcheck.Warnings(spec, string(source.text), o.Has("wrap")) {
 		caller.Warn(warning)

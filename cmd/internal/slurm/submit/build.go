@@ -40,6 +40,9 @@ type Caller struct {
 	PolicyText string
 	// Override, if set, changes the specification after the options are stored and before further values are derived from them.
 	Override func(*apiv1.JobSpec)
+
+	// component is the index of the component that is being read.
+	component int
 }
 
 // CalledIn returns the caller of a Slurm command.
@@ -63,6 +66,8 @@ type job struct {
 	licensesPerTask []*apiv1.LicenseRequest
 	// usesMinNodes is --use-min-nodes.
 	usesMinNodes bool
+	// role has the component's options of roleRows. It counts only if the job declares roles.
+	role *apiv1.JobRole
 }
 
 func (j *job) warn(format string, args ...any) {
@@ -71,21 +76,33 @@ func (j *job) warn(format string, args ...any) {
 	}
 }
 
-// Job turns options into a specification. The command adds the job's kind, its program and its environment.
-func Job(options *option.Set, c Caller) (*apiv1.JobSpec, error) {
+// Job turns options into a specification. The command adds the job's kind, its program and its environment. more are the
+// options of further components, which Together adds.
+func Job(options *option.Set, c Caller, more ...*option.Set) (*apiv1.JobSpec, error) {
 	j, err := buildComponent(options, c)
 	if err != nil {
 		return nil, err
 	}
+	components := append([]*option.Set{options}, more...)
+	if len(j.Roles) == 0 && declaresRoles(components) { // Roles that Override has set replace the script's.
+		if err := appendRole(j.JobSpec, j); err != nil {
+			return nil, err
+		}
+	}
 	if err := j.applyRules(jobRules); err != nil {
 		return nil, err
+	}
+	if len(more) == 0 {
+		if err := checkRoles(j.JobSpec, components); err != nil {
+			return nil, err
+		}
 	}
 	return j.JobSpec, nil
 }
 
 // buildComponent runs the setters and completes the resource request.
 func buildComponent(options *option.Set, c Caller) (*job, error) {
-	j := &job{caller: c, options: options, JobSpec: &apiv1.JobSpec{
+	j := &job{caller: c, options: options, role: &apiv1.JobRole{}, JobSpec: &apiv1.JobSpec{
 		WorkDir: c.Dir, SubmitHost: c.Host, Umask: c.Umask, Requeue: true,
 		Resources: &apiv1.ResourceRequest{}, TaskOptions: &apiv1.TaskOptions{},
 	}}

@@ -95,7 +95,11 @@ func Together(spec *apiv1.JobSpec, first *option.Set, more []*option.Set, c Call
 					name, o.Text(name), i+1)
 			}
 		}
+		c.component = i + 1
 		component, err := buildComponent(o, c)
+		if lacksRole := len(spec.Roles) == c.component; err == nil && lacksRole {
+			err = appendRole(spec, component)
+		}
 		if err != nil {
 			return err
 		}
@@ -110,7 +114,7 @@ func Together(spec *apiv1.JobSpec, first *option.Set, more []*option.Set, c Call
 	}
 	spec.Resources = Join(asks)
 	spec.ComponentContainers = ComponentContainers(taskOptions)
-	return nil
+	return checkRoles(spec, append([]*option.Set{first}, more...))
 }
 
 // KeepOwnProperties stores in a component's request where its partition, name and time limit differ from the job's.

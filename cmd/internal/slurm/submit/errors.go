@@ -19,6 +19,8 @@ type Error struct {
 
 	// cause is set if Text has Slurm's wording. The muster commands print the cause instead.
 	cause error
+	// origin is set if Locate may add a line of the script.
+	origin *origin
 }
 
 // Error returns the text.

@@ -40,6 +40,7 @@ func sections() []section {
 		{"Input and output", streamRows()},
 		{"Failures", failureRows()},
 		{"Recovery and checkpoints", append(recoveryRows(), evaluationRows()...)},
+		{"Roles and services", roleRows()},
 		{"Mail", mailRows()},
 		{"The command itself", commandRows()},
 		{"Ignored with a warning", adviceRows()},
@@ -408,6 +409,9 @@ func recoveryRows() []row {
 	for _, o := range recovery.Options {
 		r := row{name: o.Name, meta: o.Meta, repeats: o.Repeats, commands: allCommands, help: o.Help, extension: true}
 		r.muster.boolean = o.IsFlag
+		if o.IsPerComponent {
+			r.scope = perComponent
+		}
 		if o.Implied != "" {
 			r.optional, r.implied, r.muster = true, o.Implied, variant{boolean: true, off: "0"}
 		}
