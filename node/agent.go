@@ -26,6 +26,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/nodehealth"
 	"github.com/muster-hpc/muster/node/internal/notices"
 	"github.com/muster-hpc/muster/node/internal/prepare"
+	"github.com/muster-hpc/muster/node/internal/readiness"
 	"github.com/muster-hpc/muster/node/internal/reboot"
 	"github.com/muster-hpc/muster/node/internal/restore"
 	"github.com/muster-hpc/muster/node/internal/retention"
@@ -89,6 +90,7 @@ type Agent struct {
 	watcher     *watch.Watcher
 	examiner    *postmortem.Examiner
 	faults      *faults.Reporter
+	readiness   *readiness.Prober
 	notices     notices.Writer
 	checkpoints *checkpoints.Manager
 	hooks       hook.List
@@ -242,7 +244,7 @@ func (a *Agent) stopTimers() {
 	}
 	for _, at := range a.attempts.all {
 		for _, s := range at.steps {
-			s.closePort()
+			s.closePorts()
 			s.runner.Stop()
 		}
 	}

@@ -106,10 +106,10 @@ func (o stepOwner) TakeDue() (due runner.Due) {
 	defer a.mu.Unlock()
 	switch {
 	case s.isEnding:
-		s.closePort()
+		s.closePorts()
 	case s.phase != reconcile.PhaseStarting:
 	case a.lease.State().IsValid:
-		s.closePort()
+		s.closePorts()
 		s.stages.Mark(steptrace.Start)
 		due.Start = s.start
 	default:

@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/jobdirs"
 	"github.com/muster-hpc/muster/node/internal/outcome"
+	"github.com/muster-hpc/muster/node/reconcile"
 	"github.com/muster-hpc/muster/node/workorder"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
@@ -20,6 +21,7 @@ import (
 func (a *Agent) listHooks() hook.List {
 	return hook.List{
 		newNoticeHook(a.notices, a.attempts),
+		a.readiness.Hook(),
 		// What a script has trained is reported ahead of the last scan for what it has saved.
 		a.watcher.Hook(),
 		a.checkpoints.Hook(),
@@ -38,9 +40,13 @@ func (a *Agent) attend(ctx context.Context) {
 		}
 		a.vet(ctx, at, order)
 		event := a.describe(at, order)
+		event.Incarnation = a.control.holds.GetIncarnation()
 		for _, want := range order.GetSteps() {
 			if s := at.steps[want.GetStep().GetId()]; s != nil && !s.phase.IsOver() {
 				event.Steps = append(event.Steps, s.record)
+				if s.phase == reconcile.PhaseRunning && !s.isEnding {
+					event.Running = append(event.Running, s.record)
+				}
 				if spec := order.GetJob().GetSpec(); a.timingOf(s).ChangesWith(spec) {
 					s.changedSpec = spec
 					s.resendTiming()

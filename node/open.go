@@ -150,6 +150,7 @@ func (a *Agent) openJobParts() (err error) {
 	}
 	a.compiled = compilecache.Open(a.cfg.Dir, a.rebooted, a.log)
 	a.preparer = newPreparer(a)
+	a.readiness = newReadinessProber(a)
 	a.restore = newRestoreTracker(a)
 	a.watcher = newWatcher(a)
 	a.examiner = &postmortem.Examiner{Node: node, Watcher: a.watcher, UserOf: a.accounts.User, Append: a.append, Log: a.log}

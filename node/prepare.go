@@ -7,12 +7,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/health"
 	"github.com/muster-hpc/muster/node/internal/access"
 	"github.com/muster-hpc/muster/node/internal/agentdir"
 	"github.com/muster-hpc/muster/node/internal/blobs"
-	"github.com/muster-hpc/muster/node/internal/freeport"
 	"github.com/muster-hpc/muster/node/internal/outcome"
 	"github.com/muster-hpc/muster/node/internal/prepare"
 	"github.com/muster-hpc/muster/node/internal/steptrace"
@@ -161,22 +159,16 @@ func (a *Agent) prepare(ctx context.Context, s *step) (*run.Handle, error) {
 	return handle, nil
 }
 
-// recordStep makes the step's directory and its record. The first node of a step also finds a free port for the rendezvous, and keeps
-// it until the start.
+// recordStep makes the step's directory and its record, which has its ports.
 func (a *Agent) recordStep(ctx context.Context, s *step, src workorder.Source, who access.Account) error {
 	order := s.record.GetOrder()
 	files := a.paths.OutputFiles(order, src)
 	a.mu.Lock()
 	s.record.Files = files
+	err := a.attempts.reservePorts(s)
 	a.mu.Unlock()
-	if environ.WantsPort(order, order.GetSteps()[0]) {
-		reservation, port, err := freeport.Reserve()
-		if err != nil {
-			return err
-		}
-		a.mu.Lock()
-		s.port, s.record.Port = reservation, port
-		a.mu.Unlock()
+	if err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.prepareTime)
 	defer cancel()
@@ -206,6 +198,7 @@ func (a *Agent) plan(ctx context.Context, s *step, src workorder.Source, who acc
 	}
 	request := prepare.Step{
 		Order: order, Files: s.record.GetFiles(), Cookie: s.record.GetCookie(), Dir: s.dir, Source: src, Account: who, ImageProgress: &s.imageProgress,
+		ServicePort: s.record.GetServicePort(),
 	}
 	inputs, err := a.preparer.Fetch(ctx, request)
 	if err != nil {

@@ -17,7 +17,7 @@ func newRestoreTracker(a *Agent) *restore.Tracker {
 	return restore.New(restore.Config{
 		Dir: a.cfg.Dir, Spec: a.cfg.Spec, IsKeeper: a.cfg.isKeeper(), Work: a.attempts,
 		Members: a.members, Hosts: a.hosts, Blobs: &a.cfg.Blobs.cache, Conditions: a.health.Conditions,
-		RetellCheckpoints: a.checkpoints.Retell, Sync: a.news.Notify, Now: a.boot, Log: a.log,
+		Retell: func() { a.checkpoints.Retell(); a.readiness.Retell() }, Sync: a.news.Notify, Now: a.boot, Log: a.log,
 	})
 }
 

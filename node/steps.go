@@ -48,8 +48,8 @@ type step struct {
 	readyBy     time.Time
 	// imageProgress is ActualStep.image_progress.
 	imageProgress provision.Progress
-	// port keeps the rendezvous port until the start.
-	port io.Closer
+	// ports keep those of its record until the start.
+	ports []io.Closer
 
 	// start is set once its start is ordered, isEnding once its end is.
 	start    *supervisorv1.Start
@@ -126,7 +126,7 @@ func (s *step) end(request *supervisorv1.Terminate, forceAfter time.Duration) {
 // setFinal makes the step over.
 func (s *step) setFinal(final *supervisorv1.StepState) {
 	s.runner.Stop()
-	s.closePort()
+	s.closePorts()
 	s.final, s.phase = final, reconcile.PhaseEnded
 	if final.GetPhase() == supervisorv1.Phase_PHASE_FAILED {
 		s.phase = reconcile.PhaseFailed
@@ -150,11 +150,11 @@ func (s *step) cancelPrepare() {
 	}
 }
 
-func (s *step) closePort() {
-	if s.port != nil {
-		_ = s.port.Close() // it never accepted anything
-		s.port = nil
+func (s *step) closePorts() {
+	for _, port := range s.ports {
+		_ = port.Close() // it never accepted anything
 	}
+	s.ports = nil
 }
 
 // spec returns the step's specification as the agent has recorded it.

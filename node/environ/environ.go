@@ -37,6 +37,8 @@ type Request struct {
 	NoticeFile string
 	// LocalDir is the job's directory on this node; empty if it has none.
 	LocalDir string
+	// ServicePort is the port that this node keeps for a replica; 0 for another step.
+	ServicePort uint32
 	// OutputsFile has what the jobs published that this one depends on, and OutputValues the single values of it, NAME=value; see OutputValues.
 	OutputsFile  string
 	OutputValues []string
@@ -362,6 +364,7 @@ func (r Request) muster(v *vars) {
 	v.setIf("MUSTER_LOCAL_DIR", r.LocalDir)
 	v.setIf("MUSTER_AGENT_SOCKET", r.AgentSocket)
 	r.groups(v)
+	r.roles(v)
 }
 
 // RestartReason is why the attempt before this one ended: a word for programs and a sentence for people ("hardware: node n3 was lost"). Empty for

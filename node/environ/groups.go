@@ -23,11 +23,17 @@ func (r Request) groups(v *vars) {
 	v.setNumber("MUSTER_GROUPS", CountNodes(r.Order.GetNodeList())/size)
 	v.setIf("MUSTER_MEMBERS_FILE", r.NoticeFile+MembersSuffix)
 	v.setNumber("MUSTER_GENERATION", uint64(r.Order.GetGeneration()))
-	if group := r.Step.GetStep().GetSpec().GetGroup(); group != nil {
-		v.setNumber("MUSTER_GROUP", uint64(group.Index))
-		v.setNumber("MUSTER_GROUP_RANK", uint64(r.Step.GetNodeIndex()))
-		v.setNumber("MUSTER_GROUP_RESTARTS", uint64(group.Restarts))
+	if isGroupStep(r.Step) {
+		r.groupMember(v)
 	}
+}
+
+// groupMember says where a task is in its group or replica. A service's script has no group, and is replica 0.
+func (r Request) groupMember(v *vars) {
+	group := r.Step.GetStep().GetSpec().GetGroup()
+	v.setNumber("MUSTER_GROUP", uint64(group.GetIndex()))
+	v.setNumber("MUSTER_GROUP_RANK", uint64(r.Step.GetNodeIndex()))
+	v.setNumber("MUSTER_GROUP_RESTARTS", uint64(group.GetRestarts()))
 }
 
 // MembersSuffix makes the path of the members file from that of the notice file.

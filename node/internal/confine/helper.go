@@ -16,14 +16,14 @@ import (
 // helperStep names the cgroup of a job's helpers. It is Slurm's id of the extern step, which no step of Muster has.
 const helperStep = 0xfffffffc
 
-// AttachHelper moves a process that works for a job before its step exists into the job's cgroup, where it has the job's CPUs and no
+// AttachHelper moves a process that works for a job outside its steps into the job's cgroup, where it has the job's CPUs and no
 // GPU. It may run code of the user, and ends with the job at the latest.
 func (n Node) AttachHelper(order *nodev1.DesiredAttempt, pid int) error {
 	if n.Cgroups == nil {
 		return nil
 	}
 	if err := n.Attach(order, helperStep, nil, pid); err != nil {
-		return fmt.Errorf("put the process that fetches the image into the job's cgroup: %w", err)
+		return fmt.Errorf("put a helper process into the job's cgroup: %w", err)
 	}
 	return nil
 }

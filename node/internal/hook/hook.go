@@ -56,6 +56,10 @@ type Attempt struct {
 	Progress *nodev1.ProgressRecord
 	// Steps are the ordered steps that prepare or run here. They are set in Ordered, and valid only during that call.
 	Steps []*nodev1.StepRecord
+	// Running are those of Steps whose tasks have been executed, and have not been told to end.
+	Running []*nodev1.StepRecord
+	// Incarnation is that of the cluster which gave the order. It is set in Ordered.
+	Incarnation uint64
 }
 
 // Step describes a step that has ended.

@@ -72,6 +72,8 @@ type Step struct {
 	Dir     string
 	Source  workorder.Source
 	Account access.Account
+	// ServicePort is that of the record too.
+	ServicePort uint32
 	// ImageProgress is kept up to date while images are fetched.
 	ImageProgress *provision.Progress
 }

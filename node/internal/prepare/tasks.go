@@ -66,7 +66,7 @@ func (p *Preparer) planEnvironments(s Step, in Inputs, l *binding.Layout, cluste
 		Order:      order, Step: order.GetSteps()[0], Commands: p.cfg.Commands,
 		OutputsFile: in.outputsFile, OutputValues: environ.OutputValues(in.published),
 		Bindings: l.Bindings, GPUs: p.nameGPUs(), Reachable: p.binder.Reachable(gpus), GPUFailed: p.cfg.SharesGPUs || p.cfg.HasFailedGPU(),
-		LocalDir: p.cfg.LocalDir(order), Trace: steptrace.IDsOf(order).Launch,
+		LocalDir: p.cfg.LocalDir(order), Trace: steptrace.IDsOf(order).Launch, ServicePort: s.ServicePort,
 		User: taskdefaults.Apply(submitted, recoveryVariables(order, settings)),
 	})
 	taskdefaults.AddArray(environments, p.cfg.TaskDefaults)

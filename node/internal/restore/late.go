@@ -35,7 +35,7 @@ func (t *Tracker) keepForAdoption(kept []workorder.Key) {
 		return
 	}
 	if len(kept) < len(t.restore.kept) {
-		t.cfg.RetellCheckpoints() // the controllers dropped what was reported before the adoption
+		t.cfg.Retell() // the controllers dropped what was reported before the adoption
 	}
 	t.restore.kept, t.restore.reported = kept, 0
 	t.cfg.Sync()

@@ -52,7 +52,7 @@ func (t *Tracker) Follow(open *logv1.Restore, position *logv1.Position) {
 	}
 	t.restore.open = open
 	if open == nil && t.restore.retell {
-		t.cfg.RetellCheckpoints()
+		t.cfg.Retell()
 	}
 	t.restore.retell = t.restore.retell && open != nil
 }

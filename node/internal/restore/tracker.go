@@ -61,8 +61,8 @@ type Config struct {
 	Hosts      *access.Hosts
 	Blobs      *blobs.Cache
 	Conditions *conditions.Set
-	// RetellCheckpoints has the checkpoints of running attempts reported again, and Sync asks for a Sync. Neither may block.
-	RetellCheckpoints, Sync func()
+	// Retell has the checkpoints and readiness of running attempts reported again, and Sync asks for a Sync. Neither may block.
+	Retell, Sync func()
 	// Now is the boot-time clock.
 	Now func() time.Duration
 	Log *slog.Logger

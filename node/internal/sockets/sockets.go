@@ -18,6 +18,8 @@ import (
 // Socket is a TCP socket.
 type Socket struct {
 	Local netip.AddrPort
+	// UID is the user who has created it.
+	UID uint32
 	// Bytes is the data that it has received, plus the data that its peer has acknowledged.
 	Bytes uint64
 }
@@ -66,7 +68,7 @@ type request struct {
 
 const (
 	// These are offsets in an inet_diag_msg.
-	portOffset, addressOffset, inodeOffset, attributesOffset = 4, 8, 68, 72
+	portOffset, addressOffset, uidOffset, inodeOffset, attributesOffset = 4, 8, 64, 68, 72
 	// infoAttribute is INET_DIAG_INFO, which has a tcp_info.
 	infoAttribute = 2
 	// maxDatagram is the most that the kernel sends at once.
@@ -129,6 +131,7 @@ func parseSocket(family uint8, data []byte) Socket {
 		address = netip.AddrFrom4([4]byte(data[addressOffset:]))
 	}
 	s := Socket{Local: netip.AddrPortFrom(address, binary.BigEndian.Uint16(data[portOffset:]))}
+	s.UID = binary.NativeEndian.Uint32(data[uidOffset:])
 	const acked, received = unsafe.Offsetof(unix.TCPInfo{}.Bytes_acked), unsafe.Offsetof(unix.TCPInfo{}.Bytes_received)
 	if info := findAttribute(data[attributesOffset:], infoAttribute); len(info) >= int(received)+8 {
 		s.Bytes = binary.NativeEndian.Uint64(info[acked:]) + binary.NativeEndian.Uint64(info[received:])
