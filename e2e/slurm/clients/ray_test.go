@@ -50,7 +50,7 @@ PATH=`+filepath.Dir(python)+`:$PATH
 [ "$2" = --block ] || exec ray "$@"
 exec unshare --mount sh -c 'mount -t tmpfs own /tmp/ray-$SLURM_JOB_ID-1 && exec ray "$@"' ray "$@"
 `)
-	export := "--export=ALL,RAY_OPTIONS=--object-store-memory=80000000,PATH=" + filepath.Dir(ray) + ":" + cluster.Bin(t) + "/slurm:/usr/bin:/bin"
+	export := "--export=ALL,RAY_OPTIONS=--object-store-memory=80000000,PATH=" + filepath.Dir(ray) + ":" + cluster.Bin(t) + "/slurm:" + cluster.Bin(t) + ":/usr/bin:/bin"
 	job := c.Must(c.Dir, "sbatch", "--parsable", export, script, python, program, "120", "2")
 	read := func() string {
 		text, _ := os.ReadFile(filepath.Join(c.Dir, "rl-"+job+".out"))
