@@ -297,7 +297,7 @@ lint: ## formatting, vet, staticcheck, protos, generated code, go.mod, compatibi
 	@$(MAKE) --no-print-directory compatibility
 
 # Older examples and test programs are checked for errors only.
-TYPED_PYTHON = $(wildcard examples/ray/*.py) examples/pytorch/groups.py rpc/python/muster_client e2e/training/pytorch/testdata/faulty.py $(addprefix ops/deploy/site/,power-fence check-dcgm check-nccl)
+TYPED_PYTHON = $(wildcard examples/ray/*.py examples/rl/*.py) examples/pytorch/groups.py rpc/python/muster_client e2e/training/pytorch/testdata/faulty.py $(addprefix ops/deploy/site/,power-fence check-dcgm check-nccl)
 TYPED_PYTHON += $(wildcard e2e/training/nextstep/testdata/*.py e2e/training/programs/testdata/*.py e2e/controllers/outage/testdata/*.py e2e/training/rehearsal/testdata/*.py)
 PYTHON_LINT = $(or $(MUSTER_FRAMEWORKS),/opt/muster-frameworks)/lint/bin
 
