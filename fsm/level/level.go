@@ -706,6 +706,8 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.JobSpec.roles":                     JobRoles,
 	"muster.api.v1.JobStatus.services_ready":          JobRoles,
 	"muster.api.v1.Attempt.roles":                     JobRoles,
+	"muster.api.v1.NodeChange.added":                  JobRoles,
+	"muster.api.v1.NodeChange.component":              JobRoles,
 	"muster.api.v1.NodeChange.CAUSE_ADDED":            JobRoles,
 	"muster.api.v1.StepSpec.role":                     JobRoles,
 	"muster.api.v1.UpdateJobRequest.role":             JobRoles,

@@ -45,7 +45,7 @@ func (m *Manager) FailNode(a *apiv1.Attempt, e outcome.Ending) *apiv1.Attempt {
 // DropNodes makes a running attempt smaller, and returns it. The caller ends the steps on those nodes.
 func (m *Manager) DropNodes(a *apiv1.Attempt, nodes []uint32, change *apiv1.NodeChange) *apiv1.Attempt {
 	leaves := records.SetOf(nodes)
-	change.Released = totalsOf(records.PlacementOf(slices.DeleteFunc(records.SlotsOf(a.Placement), func(s records.Slot) bool { return !leaves[s.Node] })))
+	change.Released = TotalsOf(records.PlacementOf(slices.DeleteFunc(records.SlotsOf(a.Placement), func(s records.Slot) bool { return !leaves[s.Node] })))
 	next := m.withLeftovers(a, nodes, change)
 	next.Membership.Vacant = slices.DeleteFunc(slices.Clone(next.Membership.Vacant), func(n uint32) bool { return leaves[n] })
 	next.Membership.Drains = slices.DeleteFunc(slices.Clone(next.Membership.Drains), func(d *apiv1.DrainDeadline) bool { return leaves[d.Node] })
@@ -74,7 +74,11 @@ func (m *Manager) withLeftovers(a *apiv1.Attempt, nodes []uint32, change *apiv1.
 	next := state.CopyAttempt(m.Devices.ChargeUse(a, m.Now(), false))
 	next.Leftovers = slices.Clone(a.Leftovers)
 	leaves, unaccounted := records.SetOf(nodes), records.SetOf(a.Unaccounted)
+	hasRoles := len(m.State.Job(a.JobId).Spec.Roles) > 0
 	for _, s := range records.SlotsOf(a.Placement) {
+		if leaves[s.Node] && hasRoles {
+			change.Component = new(s.Share.Component)
+		}
 		if leaves[s.Node] && unaccounted[s.Node] && !records.IsVacant(a, s.Node) {
 			next.Leftovers = append(next.Leftovers, &apiv1.Leftover{
 				Node: s.Node, Placement: FenceOn(a, s.Node).Placement, Epoch: s.Epoch, Started: true,
@@ -122,7 +126,7 @@ func (m *Manager) StoreMembers(a *apiv1.Attempt, change *apiv1.NodeChange) *apiv
 // ShowPlacement sets a job's node list and totals.
 func (m *Manager) ShowPlacement(s *apiv1.JobStatus, p *apiv1.Placement) {
 	s.NodeList, s.NumTasks = m.FoldNames(records.NodesOf(p)), uint32(shape.Tasks(p))
-	total := totalsOf(p)
+	total := TotalsOf(p)
 	s.NumNodes, s.NumCpus, s.NumGpus, s.MemoryMb, s.NodeChange = total.Nodes, total.Cpus, total.Gpus, total.MemoryMb, nil
 	s.Price = nil
 	settings, partition := m.State.Settings(), m.State.Partition(s.Partition)
@@ -131,7 +135,8 @@ func (m *Manager) ShowPlacement(s *apiv1.JobStatus, p *apiv1.Placement) {
 	}
 }
 
-func totalsOf(p *apiv1.Placement) *apiv1.ReleasedResources {
+// TotalsOf adds up the resources of a placement.
+func TotalsOf(p *apiv1.Placement) *apiv1.ReleasedResources {
 	total := &apiv1.ReleasedResources{}
 	for _, g := range p.Groups {
 		count := uint32(len(g.Nodes))

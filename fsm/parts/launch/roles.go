@@ -83,6 +83,7 @@ func (m *Manager) growRole(a *apiv1.Attempt, c *logv1.ReplaceNodes) *logv1.Resul
 	name := m.FoldNames(records.NodesOf(c.Joining))
 	change := &apiv1.NodeChange{
 		Cause: apiv1.NodeChange_CAUSE_ADDED, Node: name, Time: m.Now(), Message: fmt.Sprintf("the role %s got %s", r.Name, name),
+		Added: attempts.TotalsOf(c.Joining), Component: new(r.Component),
 	}
 	changes := append(slices.Clone(next.Membership.Changes), change)
 	next.Membership.Changes = changes[max(0, len(changes)-attempts.MaxNodeChanges):]

@@ -8256,7 +8256,11 @@ type NodeChange struct {
 	// When the slot's group next started a step.
 	RestartTime *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=restart_time,json=restartTime,proto3" json:"restart_time,omitempty"`
 	// By how much the attempt became smaller; unset if the node's slot stays.
-	Released      *ReleasedResources `protobuf:"bytes,10,opt,name=released,proto3" json:"released,omitempty"`
+	Released *ReleasedResources `protobuf:"bytes,10,opt,name=released,proto3" json:"released,omitempty"`
+	// By how much the attempt became larger; set only with CAUSE_ADDED.
+	Added *ReleasedResources `protobuf:"bytes,11,opt,name=added,proto3" json:"added,omitempty"`
+	// In a job with roles: JobRole.component of the node.
+	Component     *uint32 `protobuf:"varint,12,opt,name=component,proto3,oneof" json:"component,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8360,6 +8364,20 @@ func (x *NodeChange) GetReleased() *ReleasedResources {
 		return x.Released
 	}
 	return nil
+}
+
+func (x *NodeChange) GetAdded() *ReleasedResources {
+	if x != nil {
+		return x.Added
+	}
+	return nil
+}
+
+func (x *NodeChange) GetComponent() uint32 {
+	if x != nil && x.Component != nil {
+		return *x.Component
+	}
+	return 0
 }
 
 // ReleasedResources are totals over some nodes.
@@ -15837,7 +15855,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\aafter_s\x18\x03 \x01(\rR\x06afterS\"S\n" +
 	"\rDrainDeadline\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\rR\x04node\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xec\x04\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xd5\x05\n" +
 	"\n" +
 	"NodeChange\x125\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x1f.muster.api.v1.NodeChange.CauseR\x05cause\x12\x12\n" +
@@ -15851,7 +15869,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\freplace_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\vreplaceTime\x12=\n" +
 	"\frestart_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\vrestartTime\x12<\n" +
 	"\breleased\x18\n" +
-	" \x01(\v2 .muster.api.v1.ReleasedResourcesR\breleased\"\x8d\x01\n" +
+	" \x01(\v2 .muster.api.v1.ReleasedResourcesR\breleased\x126\n" +
+	"\x05added\x18\v \x01(\v2 .muster.api.v1.ReleasedResourcesR\x05added\x12!\n" +
+	"\tcomponent\x18\f \x01(\rH\x01R\tcomponent\x88\x01\x01\"\x8d\x01\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eCAUSE_RELEASED\x10\x01\x12\x10\n" +
@@ -15860,7 +15880,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0eCAUSE_REPORTED\x10\x04\x12\x0f\n" +
 	"\vCAUSE_MOVED\x10\x05\x12\x0f\n" +
 	"\vCAUSE_ADDED\x10\x06B\a\n" +
-	"\x05_slot\"n\n" +
+	"\x05_slotB\f\n" +
+	"\n" +
+	"_component\"n\n" +
 	"\x11ReleasedResources\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12\x12\n" +
 	"\x04cpus\x18\x02 \x01(\rR\x04cpus\x12\x12\n" +
@@ -17079,174 +17101,175 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	152, // 159: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
 	152, // 160: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
 	77,  // 161: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	14,  // 162: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	152, // 163: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	65,  // 164: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	82,  // 165: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	54,  // 166: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	148, // 167: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	82,  // 168: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
-	84,  // 169: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	158, // 170: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	166, // 171: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	88,  // 172: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	166, // 173: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	158, // 174: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 175: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	152, // 176: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	152, // 177: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	87,  // 178: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	97,  // 179: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	152, // 180: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	152, // 181: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	44,  // 182: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	90,  // 183: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	96,  // 184: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	91,  // 185: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	92,  // 186: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	93,  // 187: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	146, // 188: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	167, // 189: muster.api.v1.UpdateJobRequest.policy:type_name -> muster.api.v1.PolicyChange
-	168, // 190: muster.api.v1.UpdateJobRequest.role:type_name -> muster.api.v1.RoleChange
-	87,  // 191: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	54,  // 192: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	94,  // 193: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	35,  // 194: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	156, // 195: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	169, // 196: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
-	93,  // 197: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	152, // 198: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	57,  // 199: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	166, // 200: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	158, // 201: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	170, // 202: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	62,  // 203: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	69,  // 204: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	109, // 205: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	171, // 206: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	101, // 207: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	172, // 208: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
-	149, // 209: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	88,  // 210: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	173, // 211: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	170, // 212: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	62,  // 213: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	109, // 214: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	171, // 215: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	88,  // 216: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	158, // 217: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	62,  // 218: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	109, // 219: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	158, // 220: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	44,  // 221: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	47,  // 222: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	106, // 223: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	53,  // 224: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	107, // 225: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	158, // 226: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	106, // 227: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	15,  // 228: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	66,  // 229: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	174, // 230: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	152, // 231: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	152, // 232: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	152, // 233: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	67,  // 234: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	15,  // 235: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	108, // 236: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	152, // 237: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	152, // 238: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	43,  // 239: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	63,  // 240: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	48,  // 241: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	160, // 242: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	122, // 243: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	39,  // 244: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	40,  // 245: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
-	139, // 246: muster.api.v1.Step.divergence:type_name -> muster.api.v1.BadOutput
-	152, // 247: muster.api.v1.Step.end_order_time:type_name -> google.protobuf.Timestamp
-	118, // 248: muster.api.v1.Step.suspension:type_name -> muster.api.v1.Suspension
-	106, // 249: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	109, // 250: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	101, // 251: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	158, // 252: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	170, // 253: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	109, // 254: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	101, // 255: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	171, // 256: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	158, // 257: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	170, // 258: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	171, // 259: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	152, // 260: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	152, // 261: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	152, // 262: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	152, // 263: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 264: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	123, // 265: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	152, // 266: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 267: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 268: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	22,  // 269: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	126, // 270: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	23,  // 271: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	150, // 272: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
-	151, // 273: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
-	151, // 274: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
-	24,  // 275: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
-	152, // 276: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
-	152, // 277: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
-	128, // 278: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	152, // 279: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
-	25,  // 280: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	152, // 281: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
-	152, // 282: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
-	152, // 283: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
-	152, // 284: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
-	26,  // 285: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	152, // 286: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	27,  // 287: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
-	152, // 288: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
-	152, // 289: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	136, // 290: muster.api.v1.ProgressSample.loss_range:type_name -> muster.api.v1.LossRange
-	137, // 291: muster.api.v1.LossRange.rise:type_name -> muster.api.v1.LossRise
-	28,  // 292: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	152, // 293: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	152, // 294: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	152, // 295: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	143, // 296: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	144, // 297: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	142, // 298: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
-	152, // 299: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	145, // 300: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	125, // 301: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
-	24,  // 302: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
-	81,  // 303: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	85,  // 304: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	89,  // 305: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	99,  // 306: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	102, // 307: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	104, // 308: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	110, // 309: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	112, // 310: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	175, // 311: muster.api.v1.JobService.GetRoles:input_type -> muster.api.v1.GetRolesRequest
-	114, // 312: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	116, // 313: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	83,  // 314: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	86,  // 315: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	98,  // 316: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	100, // 317: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	103, // 318: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	105, // 319: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	111, // 320: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	113, // 321: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	176, // 322: muster.api.v1.JobService.GetRoles:output_type -> muster.api.v1.GetRolesResponse
-	115, // 323: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	117, // 324: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	314, // [314:325] is the sub-list for method output_type
-	303, // [303:314] is the sub-list for method input_type
-	303, // [303:303] is the sub-list for extension type_name
-	303, // [303:303] is the sub-list for extension extendee
-	0,   // [0:303] is the sub-list for field type_name
+	77,  // 162: muster.api.v1.NodeChange.added:type_name -> muster.api.v1.ReleasedResources
+	14,  // 163: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	152, // 164: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	65,  // 165: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	82,  // 166: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	54,  // 167: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	148, // 168: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	82,  // 169: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
+	84,  // 170: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	158, // 171: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	166, // 172: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	88,  // 173: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	166, // 174: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	158, // 175: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 176: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	152, // 177: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	152, // 178: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	87,  // 179: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	97,  // 180: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	152, // 181: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	152, // 182: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	44,  // 183: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	90,  // 184: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	96,  // 185: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	91,  // 186: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	92,  // 187: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	93,  // 188: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	146, // 189: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	167, // 190: muster.api.v1.UpdateJobRequest.policy:type_name -> muster.api.v1.PolicyChange
+	168, // 191: muster.api.v1.UpdateJobRequest.role:type_name -> muster.api.v1.RoleChange
+	87,  // 192: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	54,  // 193: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	94,  // 194: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	35,  // 195: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	156, // 196: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	169, // 197: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
+	93,  // 198: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	152, // 199: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	57,  // 200: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	166, // 201: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	158, // 202: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	170, // 203: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	62,  // 204: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	69,  // 205: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	109, // 206: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	171, // 207: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	101, // 208: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	172, // 209: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
+	149, // 210: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	88,  // 211: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	173, // 212: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	170, // 213: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	62,  // 214: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	109, // 215: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	171, // 216: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	88,  // 217: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	158, // 218: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	62,  // 219: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	109, // 220: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	158, // 221: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	44,  // 222: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	47,  // 223: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	106, // 224: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	53,  // 225: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	107, // 226: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	158, // 227: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	106, // 228: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	15,  // 229: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	66,  // 230: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	174, // 231: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	152, // 232: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	152, // 233: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	152, // 234: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	67,  // 235: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	15,  // 236: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	108, // 237: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	152, // 238: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	152, // 239: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	43,  // 240: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	63,  // 241: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	48,  // 242: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	160, // 243: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	122, // 244: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	39,  // 245: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	40,  // 246: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
+	139, // 247: muster.api.v1.Step.divergence:type_name -> muster.api.v1.BadOutput
+	152, // 248: muster.api.v1.Step.end_order_time:type_name -> google.protobuf.Timestamp
+	118, // 249: muster.api.v1.Step.suspension:type_name -> muster.api.v1.Suspension
+	106, // 250: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	109, // 251: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	101, // 252: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	158, // 253: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	170, // 254: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	109, // 255: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	101, // 256: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	171, // 257: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	158, // 258: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	170, // 259: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	171, // 260: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	152, // 261: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	152, // 262: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	152, // 263: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	152, // 264: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 265: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	123, // 266: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	152, // 267: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 268: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 269: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	22,  // 270: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	126, // 271: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	23,  // 272: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	150, // 273: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	151, // 274: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	151, // 275: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	24,  // 276: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
+	152, // 277: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	152, // 278: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	128, // 279: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	152, // 280: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	25,  // 281: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	152, // 282: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
+	152, // 283: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
+	152, // 284: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
+	152, // 285: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
+	26,  // 286: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	152, // 287: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	27,  // 288: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
+	152, // 289: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
+	152, // 290: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	136, // 291: muster.api.v1.ProgressSample.loss_range:type_name -> muster.api.v1.LossRange
+	137, // 292: muster.api.v1.LossRange.rise:type_name -> muster.api.v1.LossRise
+	28,  // 293: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	152, // 294: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	152, // 295: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	152, // 296: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	143, // 297: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	144, // 298: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	142, // 299: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	152, // 300: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	145, // 301: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	125, // 302: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	24,  // 303: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	81,  // 304: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	85,  // 305: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	89,  // 306: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	99,  // 307: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	102, // 308: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	104, // 309: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	110, // 310: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	112, // 311: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	175, // 312: muster.api.v1.JobService.GetRoles:input_type -> muster.api.v1.GetRolesRequest
+	114, // 313: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	116, // 314: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	83,  // 315: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	86,  // 316: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	98,  // 317: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	100, // 318: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	103, // 319: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	105, // 320: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	111, // 321: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	113, // 322: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	176, // 323: muster.api.v1.JobService.GetRoles:output_type -> muster.api.v1.GetRolesResponse
+	115, // 324: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	117, // 325: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	315, // [315:326] is the sub-list for method output_type
+	304, // [304:315] is the sub-list for method input_type
+	304, // [304:304] is the sub-list for extension type_name
+	304, // [304:304] is the sub-list for extension extendee
+	0,   // [0:304] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }

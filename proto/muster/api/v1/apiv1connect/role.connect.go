@@ -33,6 +33,7 @@ var (
 	roleServiceGetRolesSpec = sync.OnceValue(func() connect.Spec {
 		lazyproto.Load()
 		lazyproto.Load()
+		lazyproto.Load()
 		return connect.Spec{
 			StreamType:       connect.StreamTypeUnary,
 			Schema:           v1.File_muster_api_v1_role_proto.Services().ByName("RoleService").Methods().ByName("GetRoles"),
