@@ -109,8 +109,10 @@ type GetUsageReportRequest struct {
 	Partitions []string `protobuf:"bytes,11,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// Accounts include their subaccounts.
 	WithSubaccounts bool `protobuf:"varint,12,opt,name=with_subaccounts,json=withSubaccounts,proto3" json:"with_subaccounts,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Gives each job name rows of its own.
+	ByName        bool `protobuf:"varint,13,opt,name=by_name,json=byName,proto3" json:"by_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetUsageReportRequest) Reset() {
@@ -228,6 +230,13 @@ func (x *GetUsageReportRequest) GetWithSubaccounts() bool {
 	return false
 }
 
+func (x *GetUsageReportRequest) GetByName() bool {
+	if x != nil {
+		return x.ByName
+	}
+	return false
+}
+
 // UsageRow is the usage of one group of jobs in one period.
 type UsageRow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -258,7 +267,9 @@ type UsageRow struct {
 	// Energy of the GPUs in kilowatt-hours.
 	GpuEnergyKwh float64 `protobuf:"fixed64,13,opt,name=gpu_energy_kwh,json=gpuEnergyKwh,proto3" json:"gpu_energy_kwh,omitempty"`
 	// Partition; set with by_partition.
-	Partition     string `protobuf:"bytes,14,opt,name=partition,proto3" json:"partition,omitempty"`
+	Partition string `protobuf:"bytes,14,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Job name; set with by_name.
+	Name          string `protobuf:"bytes,15,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -392,10 +403,17 @@ func (x *UsageRow) GetPartition() string {
 	return ""
 }
 
+func (x *UsageRow) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 // GetUsageReportResponse is the report.
 type GetUsageReportResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Rows by period, partition, account and user, at most 50,000. A group without usage has no row.
+	// Rows by period, partition, account, user and name, at most 50,000. A group without usage has no row.
 	Rows []*UsageRow `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
 	// The sum over the whole report, in which each job counts once.
 	Total *UsageRow `protobuf:"bytes,2,opt,name=total,proto3" json:"total,omitempty"`
@@ -407,8 +425,12 @@ type GetUsageReportResponse struct {
 	Info *ReadInfo `protobuf:"bytes,5,opt,name=info,proto3" json:"info,omitempty"`
 	// The request's by_partition or partitions was applied. Older controllers ignore both, and never set it.
 	PartitionsApplied bool `protobuf:"varint,6,opt,name=partitions_applied,json=partitionsApplied,proto3" json:"partitions_applied,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The request's by_name was applied. Older controllers ignore it, and never set this.
+	NamesApplied bool `protobuf:"varint,7,opt,name=names_applied,json=namesApplied,proto3" json:"names_applied,omitempty"`
+	// The request's with_subaccounts was applied. Older controllers ignore it, and never set this.
+	SubaccountsApplied bool `protobuf:"varint,8,opt,name=subaccounts_applied,json=subaccountsApplied,proto3" json:"subaccounts_applied,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *GetUsageReportResponse) Reset() {
@@ -484,11 +506,25 @@ func (x *GetUsageReportResponse) GetPartitionsApplied() bool {
 	return false
 }
 
+func (x *GetUsageReportResponse) GetNamesApplied() bool {
+	if x != nil {
+		return x.NamesApplied
+	}
+	return false
+}
+
+func (x *GetUsageReportResponse) GetSubaccountsApplied() bool {
+	if x != nil {
+		return x.SubaccountsApplied
+	}
+	return false
+}
+
 var File_muster_api_v1_usage_proto protoreflect.FileDescriptor
 
 const file_muster_api_v1_usage_proto_rawDesc = "" +
 	"\n" +
-	"\x19muster/api/v1/usage.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xe2\x03\n" +
+	"\x19muster/api/v1/usage.proto\x12\rmuster.api.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1amuster/api/v1/common.proto\"\xfb\x03\n" +
 	"\x15GetUsageReportRequest\x129\n" +
 	"\n" +
 	"start_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
@@ -506,7 +542,8 @@ const file_muster_api_v1_usage_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\v \x03(\tR\n" +
 	"partitions\x12)\n" +
-	"\x10with_subaccounts\x18\f \x01(\bR\x0fwithSubaccounts\"\x93\x04\n" +
+	"\x10with_subaccounts\x18\f \x01(\bR\x0fwithSubaccounts\x12\x17\n" +
+	"\aby_name\x18\r \x01(\bR\x06byName\"\xa7\x04\n" +
 	"\bUsageRow\x129\n" +
 	"\n" +
 	"start_time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
@@ -523,8 +560,9 @@ const file_muster_api_v1_usage_proto_rawDesc = "" +
 	"\x0fgpu_utilization\x18\v \x01(\x01H\x00R\x0egpuUtilization\x88\x01\x01\x12)\n" +
 	"\x11max_gpu_memory_mb\x18\f \x01(\x04R\x0emaxGpuMemoryMb\x12$\n" +
 	"\x0egpu_energy_kwh\x18\r \x01(\x01R\fgpuEnergyKwh\x12\x1c\n" +
-	"\tpartition\x18\x0e \x01(\tR\tpartitionB\x12\n" +
-	"\x10_gpu_utilization\"\x8d\x02\n" +
+	"\tpartition\x18\x0e \x01(\tR\tpartition\x12\x12\n" +
+	"\x04name\x18\x0f \x01(\tR\x04nameB\x12\n" +
+	"\x10_gpu_utilization\"\xe3\x02\n" +
 	"\x16GetUsageReportResponse\x12+\n" +
 	"\x04rows\x18\x01 \x03(\v2\x17.muster.api.v1.UsageRowR\x04rows\x12-\n" +
 	"\x05total\x18\x02 \x01(\v2\x17.muster.api.v1.UsageRowR\x05total\x12\x1b\n" +
@@ -533,7 +571,9 @@ const file_muster_api_v1_usage_proto_rawDesc = "" +
 	"restricted\x18\x04 \x01(\bR\n" +
 	"restricted\x12+\n" +
 	"\x04info\x18\x05 \x01(\v2\x17.muster.api.v1.ReadInfoR\x04info\x12-\n" +
-	"\x12partitions_applied\x18\x06 \x01(\bR\x11partitionsApplied*p\n" +
+	"\x12partitions_applied\x18\x06 \x01(\bR\x11partitionsApplied\x12#\n" +
+	"\rnames_applied\x18\a \x01(\bR\fnamesApplied\x12/\n" +
+	"\x13subaccounts_applied\x18\b \x01(\bR\x12subaccountsApplied*p\n" +
 	"\vUsagePeriod\x12\x1c\n" +
 	"\x18USAGE_PERIOD_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10USAGE_PERIOD_DAY\x10\x01\x12\x15\n" +
