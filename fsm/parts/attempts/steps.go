@@ -57,7 +57,7 @@ func (m *Manager) LeaveStep(step *apiv1.Step, node uint32) {
 		return
 	}
 	result := outcome.ResultOf(next)
-	if m.State.Level() >= level.InfrastructureFaults {
+	if m.State.Level() >= level.InfrastructureFaults && !records.IsServiceStep(m.View(), next) {
 		result = outcome.FailIfTasksWereKilled(next, result)
 	}
 	next.State, next.EndTime = result.State, m.EndOf(next)

@@ -80,7 +80,8 @@ func (m *Manager) stepEnded(node uint32, line *logv1.TaskReport, e *logv1.StepEn
 		})
 		next = m.State.Step(next.JobId, next.Attempt, next.Id)
 	}
-	if !next.Ending && len(next.Unreported) > 1 && !records.IsStartedLeftover(a, node) && endsPeers(next, exits, e.Deadline) {
+	isBroken := endsPeers(next, exits, e.Deadline) || records.IsServiceStep(m.View(), next) // A server needs all its nodes.
+	if !next.Ending && len(next.Unreported) > 1 && !records.IsStartedLeftover(a, node) && isBroken {
 		next = m.Attempts.OrderStepEnd(next, next.FinalState, next.EndSentence)
 	}
 	m.Attempts.LeaveStep(next, node)
