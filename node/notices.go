@@ -19,7 +19,7 @@ func newNoticeHook(writer notices.Writer, attempts *attemptTable) hook.Hook {
 		at := attempts.all[workorder.NewKey(event.Job, event.Fence)]
 		hasSignalMoved := writer.Update(&at.notices, event.Order)
 		for _, s := range at.steps {
-			if s.phase.IsOver() {
+			if s.phase.IsOver() || workorder.IsSparedNotices(s.record.GetOrder()) {
 				continue
 			}
 			s.runner.SetNotice(at.notices.Given())

@@ -7,6 +7,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/reconcile"
 	"github.com/muster-hpc/muster/node/run/cgroup"
+	"github.com/muster-hpc/muster/node/workorder"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
@@ -17,8 +18,9 @@ func (a *Agent) Usage(job uint32, step *uint32) (tasks []*nodev1.TaskUsage, coun
 	return usage.Sample(a.runningSteps(job, step))
 }
 
-func (a *Agent) listProcesses(job uint32) map[uint32][]int {
-	return usage.ListProcesses(a.runningSteps(job, nil))
+// listTrainingSteps returns a job's running steps without its services, whose output, work and files say nothing about a training.
+func (a *Agent) listTrainingSteps(job uint32, only *uint32) []usage.Step {
+	return slices.DeleteFunc(a.runningSteps(job, only), func(s usage.Step) bool { return s.IsService })
 }
 
 func (a *Agent) runningSteps(job uint32, only *uint32) []usage.Step {
@@ -37,7 +39,7 @@ func (a *Agent) runningSteps(job uint32, only *uint32) []usage.Step {
 			order := s.record.GetOrder()
 			found := usage.Step{
 				ID: id, Cookie: s.record.GetCookie(), Ranks: order.GetSteps()[0].GetRanks(), FeatureLevel: order.GetFeatureLevel(),
-				State: s.observed,
+				State: s.observed, IsService: workorder.IsService(order),
 			}
 			if a.cfg.Groups != nil {
 				found.Cgroup = a.cfg.Groups.Find(cgroup.Name{Job: key.Job, Attempt: key.Attempt, Step: id, IsStep: true})

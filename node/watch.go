@@ -3,16 +3,19 @@ package node
 import (
 	"errors"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/node/internal/agentdir"
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
+	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/notice"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/watch"
 	"github.com/muster-hpc/muster/node/watch/postmortem"
 	"github.com/muster-hpc/muster/node/workorder"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -21,10 +24,12 @@ import (
 
 func newWatcher(a *Agent) *watch.Watcher {
 	return watch.New(watch.Config{
-		Append:         a.append,
-		Remember:       a.rememberProgress,
-		Usage:          a.Usage,
-		Steps:          a.runningSteps,
+		Append:   a.append,
+		Remember: a.rememberProgress,
+		Usage: func(job uint32, step *uint32) ([]*nodev1.TaskUsage, bool) {
+			return usage.Sample(a.listTrainingSteps(job, step))
+		},
+		Steps:          a.listTrainingSteps,
 		UserOf:         a.accounts.User,
 		LacksStorage:   a.dirs.LacksStorage,
 		WatchGPUMemory: func(order *nodev1.DesiredAttempt) func() bool { return gpuwatch.WatchMemory(a.cfg.Accelerators, order) },
@@ -88,8 +93,10 @@ func (a *Agent) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Noti
 		if order.GetJob().GetOwner().GetUid() != uid {
 			return nil, ErrNotOwner
 		}
-		a.watcher.Heartbeat(a.describe(at, order), req)
-		at.meter.NoteBusy(a.boot(), req.GetRank(), req.GetBusyUs())
+		if !runsOnlyServices(order) { // A heartbeat does not say its step.
+			a.watcher.Heartbeat(a.describe(at, order), req)
+			at.meter.NoteBusy(a.boot(), req.GetRank(), req.GetBusyUs())
+		}
 		n, _ := notice.InForce(order, clustertime.Now())
 		return n, nil
 	}
@@ -97,6 +104,14 @@ func (a *Agent) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Noti
 		return nil, a.attempts.checkEarlyHeartbeat(uid, req)
 	}
 	return nil, ErrNoAttempt
+}
+
+// runsOnlyServices reports whether an order has steps, and all are replicas of services.
+func runsOnlyServices(order *nodev1.DesiredAttempt) bool {
+	mayTrain := func(s *nodev1.DesiredStep) bool {
+		return !jobroles.IsServiceStep(order.GetJob().GetSpec(), s.GetStep().GetSpec())
+	}
+	return len(order.GetSteps()) > 0 && !slices.ContainsFunc(order.GetSteps(), mayTrain)
 }
 
 // checkEarlyHeartbeat accepts the heartbeat of an adopted attempt before this agent or keeper has its first orders. A refusal would end a

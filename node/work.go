@@ -116,7 +116,9 @@ func (a *Agent) carryOut(ctx context.Context, action reconcile.Action) {
 		s.phase, s.orderedAt = reconcile.PhaseStarting, a.boot()
 		a.touchedAt = s.orderedAt
 		s.start = runner.StartOf(action)
-		s.start.Env = append(s.start.Env, a.checkpoints.LocalResumeVariables(action.Order)...)
+		if isRestartedReplica := s.record.GetServicePort() != 0 && s.spec().GetGroup().GetRestarts() > 0; !isRestartedReplica {
+			s.start.Env = append(s.start.Env, a.checkpoints.LocalResumeVariables(action.Order)...)
+		}
 		a.noteSuspendedBefore(s, action.Order)
 		s.runner.Wake()
 	case reconcile.ActionEnd:

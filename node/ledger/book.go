@@ -22,6 +22,8 @@ import (
 type book struct {
 	k    *Keeper
 	news wake.Signal
+	// scans takes the requests of ScanNow.
+	scans chan scanRequest
 
 	// retell makes the next look forget what was told.
 	retell atomic.Bool
@@ -95,6 +97,8 @@ func (b *book) tend(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-b.news:
+		case request := <-b.scans:
+			b.scanOnRequest(ctx, request)
 		case <-timer.C:
 			due = true
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/ops/host/wake"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -106,15 +107,28 @@ func (a Attempt) request() (store.Request, error) {
 // likelyRanks is the number of training processes that the allocation suggests: one for each GPU or task. It is 0 for one
 // task per node without GPUs, which may be a launcher that starts any number.
 func (a Attempt) likelyRanks() int {
-	nodes, err := notation.Count(a.Order.GetNodeList())
-	if err != nil {
-		return 0
-	}
-	gpus, tasks := nodes*notation.Mask(a.Order.GetGpuMask()).Count(), int(a.Order.GetNumTasks())
+	nodes, tasks := a.countTrainers()
+	gpus := nodes * notation.Mask(a.Order.GetGpuMask()).Count()
 	if gpus == 0 && tasks <= nodes {
 		return 0
 	}
 	return max(gpus, tasks)
+}
+
+// countTrainers returns the nodes and tasks that may train. Both are 0 if this node says nothing about those.
+func (a Attempt) countTrainers() (nodes, tasks int) {
+	list, count := a.Order.GetNodeList(), a.Order.GetNumTasks()
+	if components := a.Order.GetComponents(); jobroles.HasService(a.spec()) && len(components) > 0 {
+		if a.spec().Roles[0].Service {
+			return 0, 0
+		}
+		list, count = components[0].GetNodeList(), components[0].GetNumTasks()
+	}
+	nodes, err := notation.Count(list)
+	if err != nil {
+		return 0, 0
+	}
+	return nodes, int(count)
 }
 
 // declared reports whether the job writes checkpoints where somebody may look.
@@ -203,6 +217,7 @@ func (k *Keeper) open(a Attempt) *book {
 		return b
 	}
 	b := &book{k: k, now: a, news: wake.NewSignal(), before: map[string]sight{}, memory: new(store.Memory), recorded: map[string]layout.Recorded{}, toldFindings: map[findingKey]bool{}}
+	b.scans = make(chan scanRequest)
 	b.known = k.load(a)
 	b.inheritMemory(k.forgotten)
 	k.books[a.Name] = b

@@ -69,7 +69,10 @@ func (b *book) startWatch(ctx context.Context, a Attempt) {
 	if !a.watchesWriters() {
 		return
 	}
-	nodes, _ := notation.Count(a.Order.GetNodeList()) // The controllers have written the list.
+	nodes, _ := a.countTrainers()
+	if nodes == 0 {
+		nodes, _ = notation.Count(a.Order.GetNodeList()) // The controllers have written the list.
+	}
 	b.k.mu.Lock()
 	b.search.watch, b.search.sampling = savesearch.NewWatch(nodes), make(chan struct{}, 1)
 	b.k.mu.Unlock()

@@ -3,11 +3,13 @@ package watch
 import (
 	"context"
 	"log/slog"
+	"slices"
 
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/node/watch/progress"
+	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -21,7 +23,7 @@ type Config struct {
 	Append func(context.Context, *logv1.TaskReport) (id uint64, ok bool)
 	// Remember puts into an attempt's record what is to outlive the agent.
 	Remember func(name string, memory *nodev1.ProgressRecord)
-	// Usage samples the tasks of one step of a job, or of all steps.
+	// Usage samples the tasks of one step of a job, or of all steps. It leaves services out.
 	Usage func(job uint32, step *uint32) ([]*nodev1.TaskUsage, bool)
 	// Steps returns the running steps that Usage samples.
 	Steps func(job uint32, step *uint32) []usage.Step
@@ -75,16 +77,23 @@ func (w *Watcher) Run(ctx context.Context) { w.progress.Run(ctx) }
 func (w *Watcher) Hook() hook.Hook {
 	return hook.Hook{
 		Ordered: func(ctx context.Context, at hook.Attempt) {
+			at.Steps = slices.DeleteFunc(slices.Clone(at.Steps), isService)
 			w.tendGauge(ctx, at)
 			w.inspectHang(ctx, at)
 			w.tendProgress(at)
 			w.followOutput(ctx, at)
 		},
-		StepPrepared: w.markOutputStart,
-		StepEnded:    w.noteStepEnd,
+		StepPrepared: func(ctx context.Context, step *nodev1.StepRecord) {
+			if !isService(step) {
+				w.markOutputStart(ctx, step)
+			}
+		},
+		StepEnded: w.noteStepEnd,
 		BeforeStepReport: func(ctx context.Context, step hook.Step) {
-			w.readStepOutput(ctx, step)
-			w.reportTraining(ctx, step)
+			if !isService(step.Record) {
+				w.readStepOutput(ctx, step)
+				w.reportTraining(ctx, step)
+			}
 		},
 		Ending: w.forgetProgress,
 		BeforeCleanup: func(ctx context.Context, at hook.Attempt) {
@@ -94,6 +103,9 @@ func (w *Watcher) Hook() hook.Hook {
 		},
 	}
 }
+
+// isService reports whether a step is left unwatched: a server's log of requests is neither progress nor a NaN.
+func isService(step *nodev1.StepRecord) bool { return workorder.IsService(step.GetOrder()) }
 
 // report sends a report about an order's attempt without waiting for the next regular Sync.
 func (w *Watcher) report(ctx context.Context, order *nodev1.DesiredAttempt, report *logv1.TaskReport) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -23,6 +24,26 @@ func StepID(order *nodev1.DesiredAttempt) uint32 { return order.GetSteps()[0].Ge
 // IsJobsProgram reports whether a step runs what was submitted: the batch script, or the program of a job without one. Its end ends the attempt.
 func IsJobsProgram(order *nodev1.DesiredAttempt, step uint32) bool {
 	return step == environ.BatchStep || step == 0 && order.GetJob().GetSpec().GetKind() == apiv1.JobKind_JOB_KIND_RUN
+}
+
+// IsService reports whether the step is a replica of a service, which says nothing about the job's training.
+func IsService(order *nodev1.DesiredAttempt) bool {
+	return len(order.GetSteps()) > 0 && jobroles.IsServiceStep(order.GetJob().GetSpec(), order.GetSteps()[0].GetStep().GetSpec())
+}
+
+// IsSparedNotices reports whether the step gets no signal before the job's end, because a trainer may need it while it saves.
+func IsSparedNotices(order *nodev1.DesiredAttempt) bool {
+	return IsService(order) && !jobroles.HasOnlyServices(order.GetJob().GetSpec())
+}
+
+// MayRestartAlone reports whether the step is a trainer's replica that is started again within its attempt.
+func MayRestartAlone(order *nodev1.DesiredAttempt) bool {
+	spec := order.GetJob().GetSpec()
+	if len(spec.GetRoles()) == 0 {
+		return false
+	}
+	step := order.GetSteps()[0].GetStep().GetSpec()
+	return jobroles.IsReplica(step) && !IsService(order) && jobroles.Scope(spec, jobroles.OfStep(spec, step)) != jobroles.ScopeJob
 }
 
 // SelfFences reports whether an attempt must end at the fencing deadline, or a fence delay after it.

@@ -52,7 +52,7 @@ func (m *Manager) Hook() hook.Hook {
 		return hook.Hook{}
 	}
 	return hook.Hook{
-		Ordered: m.tend, StepEnded: m.noteStepEnd, BeforeStepReport: m.scanAfterScript, AfterCleanup: m.scanLast, Forgotten: m.forget,
+		Ordered: m.tend, StepEnded: m.noteStepEnd, BeforeStepReport: m.scanAfterStep, AfterCleanup: m.scanLast, Forgotten: m.forget,
 	}
 }
 

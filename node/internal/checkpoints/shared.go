@@ -8,6 +8,8 @@ import (
 	"github.com/muster-hpc/muster/node/internal/storage"
 	"github.com/muster-hpc/muster/node/ledger"
 	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/node/workorder"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -41,14 +43,28 @@ func (m *Manager) tend(ctx context.Context, at hook.Attempt) {
 }
 
 func (m *Manager) noteStepEnd(step hook.Step) {
-	m.cfg.Ledger.NoteStepEnd(step.Attempt.Name, step.ID, step.WrittenBytes)
+	if !workorder.IsService(step.Record.GetOrder()) {
+		m.cfg.Ledger.NoteStepEnd(step.Attempt.Name, step.ID, step.WrittenBytes)
+	}
 }
 
-// scanAfterScript puts what a script has saved into the journal, ahead of the script's end.
-func (m *Manager) scanAfterScript(ctx context.Context, step hook.Step) {
+// scanAfterStep puts what a script has saved into the journal, ahead of the script's end. It does the same for a trainer that may restart
+// alone, because its next step gets the best checkpoint that the controllers know.
+func (m *Manager) scanAfterStep(ctx context.Context, step hook.Step) {
 	if step.IsScript() && !step.HasFailed && step.IsJudged() {
 		m.scanLast(ctx, step.Attempt)
 	}
+	order := step.Record.GetOrder()
+	if !workorder.MayRestartAlone(order) {
+		return
+	}
+	spec := order.GetJob().GetSpec()
+	mayOthersWrite := false
+	for i, role := range spec.Roles {
+		isOwn := i == int(order.Steps[0].Step.Spec.GetRole())
+		mayOthersWrite = mayOthersWrite || !role.Service && (!isOwn || jobroles.CountWanted(spec, role) > 1)
+	}
+	m.cfg.Ledger.ScanNow(ctx, step.Attempt.Name, mayOthersWrite)
 }
 
 func (m *Manager) scanLast(ctx context.Context, at hook.Attempt) {

@@ -1,4 +1,4 @@
-// Package members writes $MUSTER_MEMBERS_FILE, from which the tasks of a job with replica groups learn that its nodes have changed.
+// Package members writes $MUSTER_MEMBERS_FILE, from which tasks learn of changes in their job's replica groups or roles.
 package members
 
 import (
@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -31,8 +34,23 @@ type change struct {
 	Replacement string `json:"replacement,omitempty"`
 }
 
-// Encode returns the file's contents for the order of a job with groups.
+// IsWanted reports whether a job has a members file.
+func IsWanted(spec *apiv1.JobSpec) bool {
+	return spec.GetRecovery().GetGroupSize() > 0 || len(spec.GetRoles()) > 0
+}
+
+// AreEqual reports whether two orders of an attempt give the same file.
+func AreEqual(a, b *nodev1.DesiredAttempt) bool {
+	isSameRole := func(x, y *apiv1.RoleStatus) bool { return proto.Equal(x, y) }
+	isSameGeneration := a.GetGeneration() == b.GetGeneration() && a.GetRolesGeneration() == b.GetRolesGeneration()
+	return a == b || isSameGeneration && slices.EqualFunc(a.GetRoles(), b.GetRoles(), isSameRole)
+}
+
+// Encode returns the file's contents.
 func Encode(order *nodev1.DesiredAttempt) ([]byte, error) {
+	if len(order.GetJob().GetSpec().GetRoles()) > 0 {
+		return encode(describeRoles(order))
+	}
 	nodes, err := notation.Expand(order.GetNodeList())
 	if err != nil {
 		return nil, fmt.Errorf("read the job's node list: %w", err)
@@ -49,6 +67,10 @@ func Encode(order *nodev1.DesiredAttempt) ([]byte, error) {
 	if last := order.GetLastChange(); last != nil {
 		content.LastChange = &change{Node: last.Node, Cause: strings.ToLower(strings.TrimPrefix(last.Cause.String(), "CAUSE_")), Replacement: last.Replacement}
 	}
+	return encode(content)
+}
+
+func encode(content any) ([]byte, error) {
 	data, err := json.Marshal(content)
 	return append(data, '\n'), err
 }

@@ -27,8 +27,8 @@ type State struct {
 	signalAt time.Duration
 	// limitTimer wakes the agent for the notice of the time limit; nil if the attempt gets none.
 	limitTimer *time.Timer
-	// shownGeneration is that of the members file; nil before this agent has written it.
-	shownGeneration *uint32
+	// shown is an order that gives the present members file; nil before this agent has written it.
+	shown *nodev1.DesiredAttempt
 }
 
 // Given returns the notice that the tasks were given last; nil if none holds.
@@ -122,14 +122,17 @@ func watchesNotice(order *nodev1.DesiredAttempt) bool {
 	return workorder.HasLevel13(order) && policy.Applies(order.GetJob().GetSpec())
 }
 
-// showMembers keeps the members file of a job with replica groups current.
+// showMembers keeps the members file of a job with replica groups or roles current.
 func (w Writer) showMembers(state *State, order *nodev1.DesiredAttempt) {
 	job := order.GetJob()
-	isCurrent := state.shownGeneration != nil && *state.shownGeneration == order.GetGeneration()
-	if job.GetSpec().GetRecovery().GetGroupSize() == 0 || isCurrent {
+	if !members.IsWanted(job.GetSpec()) {
 		return
 	}
-	state.shownGeneration = new(order.GetGeneration())
+	isCurrent := state.shown != nil && members.AreEqual(state.shown, order)
+	state.shown = order
+	if isCurrent {
+		return
+	}
 	path := w.Store.NoticeFile(job.GetId(), order.GetFence().GetAttempt()) + environ.MembersSuffix
 	w.Store.Write("cannot write a job's members file", job.GetId(), func() error {
 		data, err := members.Encode(order)

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/node/reconcile"
 	"github.com/muster-hpc/muster/node/workorder"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
@@ -142,7 +143,7 @@ func chooseGraceS(action reconcile.Action, settings *apiv1.Settings) uint32 {
 	hasCrashed := step != nil && reconcile.EndsByFailure(step)
 	// Before policies were stored, --step-failures=ignore did not restore the usual grace.
 	predatesPolicies := policy.Applies(spec) && spec.GetRecovery().GetPolicy() == nil
-	isHurried := policy.Acts(spec, policy.FailedStep) || predatesPolicies
+	isHurried := policy.Acts(spec, policy.FailedStep) || predatesPolicies || jobroles.IsReplica(step.GetSpec())
 	if !hasCrashed || !isHurried || spec.GetKillGraceS() != 0 {
 		return action.GraceS
 	}

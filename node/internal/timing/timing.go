@@ -99,7 +99,7 @@ func (s Step) WarningOfNotice() *supervisorv1.Warning {
 // getsJobsSignal reports whether the job's --signal concerns a step.
 func (s Step) getsJobsSignal() bool {
 	spec, isScript := s.Order.GetJob().GetSpec(), s.isScript()
-	if spec.GetWarnSignal().GetBatchOnly() {
+	if spec.GetWarnSignal().GetBatchOnly() || workorder.IsSparedNotices(s.Order) {
 		return isScript
 	}
 	// A supervisor keeps a warning that it was given, so after a change of the policy it gets one without a signal.

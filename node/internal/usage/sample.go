@@ -38,6 +38,8 @@ type Step struct {
 	Cgroup *cgroup.Group
 	// FeatureLevel is the one that the cluster had when the step was prepared.
 	FeatureLevel uint32
+	// IsService is set for a replica of a service.
+	IsService bool
 }
 
 // Sample returns the usage of each task of the steps, in their order. fromCgroups reports that cgroups accounted the CPU time,

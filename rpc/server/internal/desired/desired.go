@@ -179,6 +179,9 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 	if attempt.Membership != nil {
 		orderMembership(view, d, attempt, number, gang)
 	}
+	if state, hasAllJobs := view.(*fsm.View); hasAllJobs && len(job.Spec.GetRoles()) > 0 {
+		orderRoles(state, d, attempt, number)
+	}
 	return d
 }
 

@@ -39,7 +39,7 @@ func orderMembership(view desiredView, d *nodev1.DesiredAttempt, a *apiv1.Attemp
 	}
 }
 
-// withoutGroupsResumePoints keeps retention from removing a checkpoint that a restarted group may be loading, while the others save on.
+// withoutGroupsResumePoints keeps retention from removing a checkpoint that a restarted group or replica may be loading, while the others save on.
 func withoutGroupsResumePoints(view desiredView, d *nodev1.DesiredAttempt, prunable []*apiv1.Checkpoint) []*apiv1.Checkpoint {
 	for step := range view.AttemptSteps(d.Job.Id, d.Fence.Attempt) {
 		if step.Resume != nil && !fsm.StepEnded(step.State) && view.StateTime().Sub(step.StartTime.AsTime()) < loadTime {

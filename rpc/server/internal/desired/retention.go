@@ -39,7 +39,7 @@ func orderRetention(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.A
 	if len(prunable) > 0 && hasAllJobs { // looking at the other jobs is worth its cost only now
 		prunable = checkpoint.Removed(checkpoint.Plan(ledger.AttributedLedger(state, d.Job), policy))
 	}
-	if d.Job.Spec.Recovery.GetGroupSize() > 0 {
+	if d.Job.Spec.Recovery.GetGroupSize() > 0 || len(d.Job.Spec.Roles) > 0 {
 		prunable = withoutGroupsResumePoints(view, d, prunable)
 	}
 	d.Retention.Prunable = prunable
