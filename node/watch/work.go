@@ -3,6 +3,7 @@ package watch
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -81,13 +82,17 @@ func (w *Watcher) tendGauge(ctx context.Context, at hook.Attempt) {
 }
 
 func (w *Watcher) startGauge(ctx context.Context, at hook.Attempt) *gauge {
+	var usesGPUMemory func() bool
+	if !isNodeOfService(at.Order) {
+		usesGPUMemory = w.cfg.WatchGPUMemory(at.Order)
+	}
 	g := newGauge(worksigns.NewMeter(worksigns.Config{
 		Tasks: func() []*nodev1.TaskUsage {
 			tasks, _ := w.cfg.Usage(at.Job, nil)
 			return tasks
 		},
 		ReadFabric:    w.cfg.WatchFabric(),
-		UsesGPUMemory: w.cfg.WatchGPUMemory(at.Order),
+		UsesGPUMemory: usesGPUMemory,
 	}))
 	g.forgivesStrays = environ.CountNodes(at.Order.GetNodeList()) >= wideNodes
 	ctx, stop := context.WithCancel(ctx)
@@ -100,6 +105,22 @@ func (w *Watcher) startGauge(ctx context.Context, at hook.Attempt) *gauge {
 	}
 	w.gauges.attempts[at.Name] = runningGauge{g, stop}
 	return g
+}
+
+// isNodeOfService reports whether this node, and so its GPUs, were allocated for a service.
+func isNodeOfService(order *nodev1.DesiredAttempt) bool {
+	index := uint64(order.GetNodeIndex())
+	for component, share := range order.GetComponents() {
+		nodes := environ.CountNodes(share.GetNodeList())
+		if index < nodes {
+			isOwner := func(role *apiv1.JobRole) bool {
+				return role.Service && role.Shared == nil && int(role.Component) == component
+			}
+			return slices.ContainsFunc(order.GetJob().GetSpec().GetRoles(), isOwner)
+		}
+		index -= nodes
+	}
+	return false
 }
 
 // describeWork answers the inspection of a silence; nil for that of a hang. announced has the excuse of a heartbeat, and

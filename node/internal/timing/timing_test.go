@@ -61,3 +61,16 @@ func TestTheJobsSignalFollowsAChangeOfItsPolicy(t *testing.T) {
 		}
 	}
 }
+
+func TestAServiceIsWarnedOnlyWithoutATrainer(t *testing.T) {
+	for _, hasTrainer := range []bool{false, true} {
+		roles := []*apiv1.JobRole{{Service: true}, {Service: !hasTrainer}}
+		order := &nodev1.DesiredAttempt{
+			Job:   &apiv1.Job{Spec: &apiv1.JobSpec{Roles: roles, WarnSignal: &apiv1.WarnSignal{Signal: 10, LeadS: 60}}},
+			Steps: []*nodev1.DesiredStep{{Step: &apiv1.Step{Spec: &apiv1.StepSpec{Role: new(uint32(0)), Group: &apiv1.StepGroup{}}}}},
+		}
+		if _, got := (Step{Order: order, LimitS: 100}).Limit(); (len(got) == 0) != hasTrainer {
+			t.Errorf("with a trainer %t: %v", hasTrainer, got)
+		}
+	}
+}
