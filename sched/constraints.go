@@ -232,7 +232,7 @@ func (a *constraints) loose() *constraints {
 		return nil
 	}
 	if a.joint {
-		return a // No such job has spares.
+		return a // Such a job starts without spares.
 	}
 	return &constraints{
 		key: a.key + "|loose", sets: a.sets, words: a.words, unknown: a.unknown, rule: a.rule, withoutRule: a.withoutRule, partOf: a.partOf,

@@ -49,7 +49,11 @@ func (v *View) Obstacles(now Time, id JobID, reservations []Reservation) []Obsta
 			if len(components) == 0 {
 				components = []classShape{s}
 			}
+			isShort := j.Keep.shortComponents()
 			for i := range components {
+				if len(isShort) > 0 && !isShort[uint32(i)] {
+					continue // Nodes that are free for it would not help the job.
+				}
 				o.s = components[i].withSpares()
 				if len(components) > 1 {
 					o.which = fmt.Sprintf("component %d: ", i)

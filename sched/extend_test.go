@@ -97,3 +97,21 @@ func TestARestartGrowsAnElasticJobOnlyWithinItsLimit(t *testing.T) {
 		t.Errorf("%+v", placed)
 	}
 }
+
+func TestARoleGrowsByWholeGroupsAndBehindTheQueueUnlessItIsUrgent(t *testing.T) {
+	for _, c := range []struct {
+		growth       Growth
+		waitingNodes uint32
+		want         []NodeID
+	}{
+		{Growth{Groups: 2, GroupSize: 1}, 4, []NodeID{3}},
+		{Growth{Groups: 1, GroupSize: 2}, 4, nil},
+		{Growth{Groups: 1, GroupSize: 1}, 1, nil},
+		{Growth{Groups: 1, GroupSize: 1}, 2, nil},
+		{Growth{Groups: 1, GroupSize: 1, IsUrgent: true}, 1, []NodeID{3}},
+	} {
+		if got := extendBesideAQueue(t, gang(3, c.waitingNodes, 8, 600), Extension{Growth: &c.growth}); !slices.Equal(got, c.want) {
+			t.Errorf("%+v beside a job of %d nodes gets %v, want %v", c.growth, c.waitingNodes, got, c.want)
+		}
+	}
+}

@@ -59,7 +59,7 @@ func (v *View) Replace(r *Replacement) (Placement, bool) {
 func (r *replacer) adoptPlacedJob(job *Replacement) (shares []Group) {
 	maps.Copy(r.avoid, job.Avoid)
 	shares = r.adopt(job.Groups)
-	r.adoptSpares(job.Spares, func(g *Group) bool {
+	r.adoptSpares(job.Spares, shares, func(g *Group) bool {
 		// A reservation with IGNORE_JOBS may have taken a spare since the job got it.
 		return !r.avoid[g.Nodes[0]] && r.isUsable(g) && !r.isClosed(r.nodeOf(g).slot)
 	})
@@ -136,6 +136,7 @@ func (inv *inventory) shapeOfPlacedJob(j *Job, part *partition) *classShape {
 		if len(full.parts) < len(j.Request.Components) {
 			return nil
 		}
+		full.spares, full.sparePercent = j.Request.Spares, j.Request.SparePercent // A heterogeneous job has started without them.
 		return &full
 	}
 	r, problem := seated(&j.Request)
@@ -171,10 +172,15 @@ func (r *replacer) adopt(groups []Group) (shares []Group) {
 	return shares
 }
 
-// adoptSpares marks spare nodes as the job's, and keeps the usable ones as replacements.
-func (r *replacer) adoptSpares(groups []Group, usable func(*Group) bool) {
+// adoptSpares marks spare nodes as the job's, and keeps the usable ones as replacements. They count as nodes of the
+// component that has the largest of the job's shares.
+func (r *replacer) adoptSpares(groups, shares []Group, usable func(*Group) bool) {
+	if len(groups) == 0 || len(shares) == 0 {
+		return
+	}
+	component := r.largestShare(shares).Component
 	for _, share := range r.adopt(groups) {
-		share.Tasks = 0
+		share.Tasks, share.Component = 0, component
 		if usable(&share) {
 			r.spares = append(r.spares, share)
 		}
@@ -204,7 +210,7 @@ func (r *replacer) sortOutSurvivors(keep *Keep) (shares []Group, gaps []int, cle
 			cleaning = true
 		}
 	}
-	r.adoptSpares(keep.Spares, survives)
+	r.adoptSpares(keep.Spares, shares, survives)
 	return shares, gaps, cleaning
 }
 
@@ -379,6 +385,9 @@ func (r *replacer) takeSpare(i int, lost *Group) Group {
 
 // covers reports whether a spare has all that a lost share had.
 func (r *replacer) covers(spare, lost *Group) bool {
+	if spare.Component != lost.Component && !r.suitsComponent(spare, lost.Component) {
+		return false
+	}
 	return r.cpusOf(spare) >= r.cpusOf(lost) && spare.GPUs.Count() >= lost.GPUs.Count() && spare.MemoryMB >= lost.MemoryMB
 }
 
@@ -492,9 +501,9 @@ func (r *replacer) refillSpares(shares []Group) {
 	r.addSpares(shares, wanted)
 }
 
-// addSpares takes free nodes, as far as there are any, until there are so many spares. Each can replace any of the shares.
+// addSpares takes free nodes, as far as there are any, until there are so many spares. Each is like the largest share.
 func (r *replacer) addSpares(shares []Group, wanted int) {
-	largest := slices.MaxFunc(shares, func(a, b Group) int { return cmp.Compare(r.unitsOf(&a), r.unitsOf(&b)) })
+	largest := r.largestShare(shares)
 	for len(r.spares) < wanted {
 		g, ok := r.takeFreeNode(&largest, true)
 		if !ok {
@@ -518,20 +527,25 @@ func (r *replacer) resize(shares []Group) []Group {
 	return shares
 }
 
-// shapeOfReplacements returns the shape of the nodes that could replace the lost shares.
+// shapeOfReplacements returns the shape of the nodes that could replace the lost shares. Of several components, it serves the first.
 func (r *replacer) shapeOfReplacements(lost []Group) *classShape {
+	component := lost[0].Component
+	lost = slices.DeleteFunc(slices.Clone(lost), func(g Group) bool { return g.Component != component })
 	largest := uint32(0)
 	for i := range lost {
 		largest = max(largest, r.unitsOf(&lost[i]))
 	}
-	s := r.shape.uniformShare(largest, len(lost))
+	s := r.shape.of(component).uniformShare(largest, len(lost))
 	s.constraints = s.constraints.loose()
 	if s.constraints != nil && !r.isSplit {
-		s.constraints.sets, s.constraints.usedParts = r.sets, r.usedParts[0]
+		s.constraints.usedParts = r.usedParts[component]
+		if r.shape.parts == nil {
+			s.constraints.sets = r.sets
+		}
 	}
 	for slot, n := range r.ledger.idx.nodes {
 		suits := func(g Group) bool { return r.meetsConstraints(n, &g) }
-		if r.isRuledOut(n, r.job.Request.Exclude) || !slices.ContainsFunc(lost, suits) {
+		if r.isRuledOut(n, r.requestOf(&lost[0]).Exclude) || !slices.ContainsFunc(lost, suits) {
 			s.exclude = append(s.exclude, slot)
 		}
 	}

@@ -14,6 +14,9 @@ type Keep struct {
 	Partition string
 	// Groups are the nodes of that attempt in rank order, with what it had on each.
 	Groups []Group
+	// Sizes has the number of nodes on which each component restarts, where that may differ from Groups. A missing entry or 0
+	// means the nodes that it had.
+	Sizes []int
 	// Spares are the job's spare nodes, with what it has there.
 	Spares []Group
 	// Kept are the nodes of Groups that have confirmed cleanup of that attempt and are still the job's.
@@ -53,13 +56,27 @@ func (k *Keep) released() (nodes []NodeID) {
 	return nodes
 }
 
+// shortComponents returns the components that do not have all their nodes any more. k may be nil.
+func (k *Keep) shortComponents() map[uint32]bool {
+	if k == nil {
+		return nil
+	}
+	kept, short := setOf(k.Kept), map[uint32]bool{}
+	for _, g := range k.Groups {
+		if slices.ContainsFunc(g.Nodes, func(id NodeID) bool { return !kept[id] || id == k.Fault }) {
+			short[g.Component] = true
+		}
+	}
+	return short
+}
+
 func sameKeep(a, b *Keep) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
 	return a.Partition == b.Partition && a.Proven == b.Proven && a.Fault == b.Fault && a.Until == b.Until && a.Counted == b.Counted &&
 		a.Elastic == b.Elastic && a.Shrinks == b.Shrinks && a.Undecided == b.Undecided &&
-		slices.Equal(a.Kept, b.Kept) && slices.Equal(a.Ending, b.Ending) &&
+		slices.Equal(a.Kept, b.Kept) && slices.Equal(a.Ending, b.Ending) && slices.Equal(a.Sizes, b.Sizes) &&
 		slices.EqualFunc(a.Groups, b.Groups, sameGroup) && slices.EqualFunc(a.Spares, b.Spares, sameGroup)
 }
 
@@ -143,9 +160,16 @@ func (r *restarter) restart(q *query) Reason {
 		return r.release(j)
 	}
 	shares, gaps, cleaning := rep.sortOutSurvivors(keep)
+	needed := keep.Groups
+	if len(keep.Sizes) > 0 {
+		if shares, gaps = rep.cutToSizes(shares, gaps, keep.Sizes); shares == nil {
+			return r.release(j)
+		}
+		needed = shares
+	}
 	rep.constrainBySurvivors(shares, gaps)
 	kept := len(shares) - len(gaps) + len(rep.spares)
-	if short := r.quotas.secure(q, keep.Groups, nil); short != nil { // Such a job takes, requests and preempts for no node.
+	if short := r.quotas.secure(q, needed, nil); short != nil { // Such a job takes, requests and preempts for no node.
 		needsLostNode := slices.ContainsFunc(gaps, func(i int) bool { return rep.isRequired(&shares[i]) })
 		if kept == 0 || needsLostNode {
 			return r.release(j)

@@ -11,7 +11,7 @@ func begun(t *testing.T, nodes, n int, request Request, lost NodeID) (*View, Job
 	t.Helper()
 	v := cluster(nodes, 8)
 	j := gang(1, uint32(n), 8, 3600)
-	if request.GPUsPerNode > 0 {
+	if request.GPUsPerNode > 0 || request.Components != nil {
 		j.Request = request
 	}
 	v.SetJob(j)

@@ -135,7 +135,7 @@ func CheckReach(v *state.View, spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 		return refusal
 	}
 	if v.Level() >= level.PlannerDecidesFit {
-		return cmp.Or(checkSpares(spec), checkReservationTimes(v, spec, partitions))
+		return cmp.Or(checkSpares(v, spec), checkReservationTimes(v, spec, partitions))
 	}
 	if refusal := checkRoom(v, spec, partitions); refusal != nil {
 		return refusal

@@ -13,13 +13,26 @@ import (
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
-// checkSpares refuses spare nodes for a heterogeneous job.
-func checkSpares(spec *apiv1.JobSpec) *apiv1.ErrorDetail {
+// checkSpares refuses spare nodes for a heterogeneous job without roles. One with roles gets them after its start, so the planner
+// does not count them.
+func checkSpares(v *state.View, spec *apiv1.JobSpec) *apiv1.ErrorDetail {
 	hasSpares := spec.Recovery.GetSpares() > 0 || spec.Recovery.GetSparePercent() > 0
-	if hasSpares && len(spec.Resources.GetComponents()) > 0 {
+	if !hasSpares || len(spec.Resources.GetComponents()) == 0 {
+		return nil
+	}
+	if len(spec.Roles) == 0 {
 		return txn.Refuse("REQUEST_INVALID", "spares", "a heterogeneous job can have no spare nodes; a free node takes the place of one that it loses")
 	}
+	nodes := shape.Of(spec.Resources).NodesMin
+	if spares, size := countSpares(spec, nodes), uint64(v.NodeCount()); size > 0 && nodes+spares > size {
+		return txn.Refuse("NODES_TOO_MANY", "spares", "the job needs %d nodes, %d of them spare, but the cluster has %d; lower --nodes or --spares",
+			nodes+spares, spares, size)
+	}
 	return nil
+}
+
+func countSpares(spec *apiv1.JobSpec, nodes uint64) uint64 {
+	return uint64(spec.Recovery.GetSpares()) + (nodes*uint64(spec.Recovery.GetSparePercent())+99)/100
 }
 
 // checkReservationTimes refuses a job whose time limit fits into none of the reservations that it names.
@@ -65,8 +78,8 @@ func checkRoom(v *state.View, spec *apiv1.JobSpec, partitions []*apiv1.Partition
 		return nil
 	}
 	nodes := max(shape.Of(spec.Resources).NodesMin, 1)
-	spares := uint64(spec.Recovery.GetSpares()) + (nodes*uint64(spec.Recovery.GetSparePercent())+99)/100
-	if refusal := checkSpares(spec); refusal != nil {
+	spares := countSpares(spec, nodes)
+	if refusal := checkSpares(v, spec); refusal != nil {
 		return refusal
 	}
 	largest := slices.MaxFunc(partitions, func(a, b *apiv1.Partition) int { return v.PartitionSize(a.Name) - v.PartitionSize(b.Name) }).Name

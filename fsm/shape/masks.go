@@ -205,3 +205,8 @@ func (w *want) cpuWord() string {
 	}
 	return "CPUs"
 }
+
+// Highest returns the last n devices of a mask, or all if it has no more.
+func Highest(mask []uint64, n uint64) []uint64 {
+	return Without(mask, lowest(mask, Count(mask)-min(n, Count(mask))))
+}

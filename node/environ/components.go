@@ -5,6 +5,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/muster-hpc/muster/proto/jobroles"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
@@ -18,7 +21,7 @@ func (r Request) components(v *vars) {
 			v.unset(name)
 		}
 	}
-	all, asks := r.Order.GetComponents(), r.Order.GetJob().GetSpec().GetResources().GetComponents()
+	all, asks := r.submittedComponents()
 	if len(all) == 0 || len(all) != len(asks) {
 		return
 	}
@@ -50,7 +53,7 @@ func (r Request) components(v *vars) {
 	}
 	own := all[0]
 	for i, c := range all {
-		if nodes, _ := notation.Expand(c.GetNodeList()); slices.Contains(nodes, r.Node) { // The controllers wrote the list.
+		if r.runsIn(i, c) {
 			own = c
 			v.setIf("SLURM_JOB_PARTITION", asks[i].GetComponentPartition())
 			v.setIf("SLURM_JOB_NAME", asks[i].GetComponentName())
@@ -59,4 +62,51 @@ func (r Request) components(v *vars) {
 	v.set("SLURM_JOB_NODELIST", own.GetNodeList())
 	v.setNumber("SLURM_JOB_NUM_NODES", CountNodes(own.GetNodeList()))
 	v.set("SLURM_JOB_CPUS_PER_NODE", own.GetCpusPerNode())
+}
+
+// runsIn reports whether the step belongs to one of submittedComponents.
+func (r Request) runsIn(index int, c *nodev1.DesiredComponent) bool {
+	if roles := r.Order.GetJob().GetSpec().GetRoles(); index < len(roles) && roles[index].Shared != nil {
+		return jobroles.OfStep(r.Order.GetJob().GetSpec(), r.Step.GetStep().GetSpec()) == roles[index]
+	}
+	nodes, _ := notation.Expand(c.GetNodeList()) // The controllers wrote the list.
+	return slices.Contains(nodes, r.Node)
+}
+
+// submittedComponents returns what each component has and asks for, as the script has numbered them. A role that shares the nodes
+// of another has no component in the job's request any more.
+func (r Request) submittedComponents() (all []*nodev1.DesiredComponent, asks []*apiv1.ResourceRequest) {
+	spec, placed := r.Order.GetJob().GetSpec(), r.Order.GetComponents()
+	if len(spec.GetRoles()) < 2 {
+		return placed, spec.GetResources().GetComponents()
+	}
+	if len(placed) == 0 {
+		placed = []*nodev1.DesiredComponent{{
+			NodeList: r.Order.GetNodeList(), CpusPerNode: r.Order.GetCpusPerNode(), TasksPerNode: r.Order.GetTasksPerNode(),
+			NumTasks: r.Order.GetNumTasks(),
+		}}
+	}
+	for _, role := range spec.Roles {
+		if int(role.Component) >= len(placed) {
+			return nil, nil
+		}
+		has, ask := placed[role.Component], jobroles.Request(spec, role)
+		if role.Shared != nil {
+			has, ask = describeShared(role, has)
+		}
+		all, asks = append(all, has), append(asks, ask)
+	}
+	return all, asks
+}
+
+// describeShared describes a role on the first nodes of a component as if it had a component of its own.
+func describeShared(role *apiv1.JobRole, host *nodev1.DesiredComponent) (*nodev1.DesiredComponent, *apiv1.ResourceRequest) {
+	nodes, _ := notation.Expand(host.GetNodeList())
+	nodes = nodes[:min(len(nodes), int(role.Shared.Nodes))]
+	tasks, cpus := role.Shared.TasksPerNode, role.Shared.CpusPerTask
+	onEach := func(count uint32) string { return notation.FoldCounts(slices.Repeat([]uint32{count}, len(nodes))) }
+	has := &nodev1.DesiredComponent{
+		NodeList: notation.Fold(nodes), CpusPerNode: onEach(tasks * cpus), TasksPerNode: onEach(tasks), NumTasks: tasks * uint32(len(nodes)),
+	}
+	return has, &apiv1.ResourceRequest{NtasksPerNode: tasks, CpusPerTask: cpus, ComponentName: role.Name}
 }

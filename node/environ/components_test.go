@@ -36,3 +36,19 @@ func TestComponentsAreKnownToEveryStep(t *testing.T) {
 		}
 	}
 }
+
+func TestARoleThatSharesNodesKeepsItsNumber(t *testing.T) {
+	order := &nodev1.DesiredAttempt{NodeList: "n[1-2]", TasksPerNode: "4(x2)", NumTasks: 8, Job: &apiv1.Job{Spec: &apiv1.JobSpec{
+		Resources: &apiv1.ResourceRequest{NodesMin: 2, NtasksPerNode: 4, CpusPerTask: 3, MinCpusPerNode: 14},
+		Roles:     []*apiv1.JobRole{{Name: "train"}, {Name: "reward", Shared: &apiv1.SharedNodes{Nodes: 1, TasksPerNode: 1, CpusPerTask: 2}}},
+	}}}
+	got := environment(Tasks(Request{Order: order, Step: batchStep(), Node: "n1"})[0])
+	for name, want := range map[string]string{
+		"SLURM_HET_SIZE": "2", "SLURM_JOB_NODELIST": "n[1-2]", "SLURM_NTASKS_HET_GROUP_0": "8", "SLURM_CPUS_PER_TASK_HET_GROUP_0": "3",
+		"SLURM_JOB_NODELIST_HET_GROUP_1": "n1", "SLURM_NTASKS_HET_GROUP_1": "1", "SLURM_CPUS_PER_TASK_HET_GROUP_1": "2",
+	} {
+		if got[name] != want {
+			t.Errorf("%s=%q, want %q", name, got[name], want)
+		}
+	}
+}

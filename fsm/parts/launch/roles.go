@@ -27,11 +27,32 @@ func sharesOfRole(v *state.View, a *apiv1.Attempt, spec *apiv1.StepSpec, shares 
 	if refusal != nil {
 		return nil, refusal
 	}
-	if spec.Resources != nil && jobroles.OfStep(v.Job(a.JobId).Spec, spec).Shared != nil {
-		spec.Resources.Overlap = true // The other role's steps take all that the job has on a node.
-	}
 	isOwn := records.SetOf(nodes)
-	return slices.DeleteFunc(shares, func(s shape.Share) bool { return !isOwn[s.Node] }), nil
+	shares = slices.DeleteFunc(shares, func(s shape.Share) bool { return !isOwn[s.Node] })
+	if roles := v.Job(a.JobId).Spec.Roles[spec.GetRole():]; roles[0].Shared != nil {
+		if spec.Resources != nil {
+			spec.Resources.Overlap = true // The other role's steps may take all that the job has on a node.
+		}
+		narrowToShared(shares, roles[0], roles[1:])
+	}
+	return shares, nil
+}
+
+// narrowToShared leaves a role without nodes of its own the CPUs that were added for it, and no other device. They are the last
+// ones, before those of later roles, because the tasks of the nodes' own role take the first.
+func narrowToShared(shares []shape.Share, role *apiv1.JobRole, later []*apiv1.JobRole) {
+	cpusOf := func(r *apiv1.JobRole) uint64 {
+		return uint64(r.Shared.GetTasksPerNode()) * uint64(r.Shared.GetCpusPerTask())
+	}
+	ofLater := uint64(0)
+	for _, r := range later {
+		ofLater += cpusOf(r)
+	}
+	for i := range shares {
+		s := &shares[i]
+		rest := shape.Without(s.CPUMask, shape.Highest(s.CPUMask, ofLater))
+		s.CPUMask, s.GPUMask, s.Gres = shape.Highest(rest, cpusOf(role)), nil, nil
+	}
 }
 
 // noteReplicaStart completes the step of a replica that starts. A training that restarts alone gets the job's best checkpoint.

@@ -1,6 +1,7 @@
 package srun
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
@@ -44,16 +45,18 @@ func (r *run) onComponent(line, env *option.Set) (elsewhere []string, err error)
 		return nil, err
 	}
 	group := list[0]
+	isOwn := map[string]bool{}
 	for i := range size {
-		if i == group {
-			continue
-		}
 		nodes, err := notation.Expand(r.ofGroup("SLURM_JOB_NODELIST", i))
 		if err != nil {
 			return nil, refused("SLURM_JOB_NODELIST_HET_GROUP_%d is no list of nodes: %v", i, err)
 		}
+		for _, node := range nodes {
+			isOwn[node] = isOwn[node] || i == group
+		}
 		elsewhere = append(elsewhere, nodes...)
 	}
+	elsewhere = slices.DeleteFunc(elsewhere, func(node string) bool { return isOwn[node] }) // Roles may share nodes.
 	if group != 0 {
 		for _, name := range append([]string{"mem-per-cpu", "mem-per-gpu", "distribution"}, gpuNames...) {
 			env.Drop(name)

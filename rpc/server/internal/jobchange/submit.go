@@ -183,6 +183,7 @@ func (s *Service) prepare(ctx context.Context, view *fsm.View, newest func() (*f
 	if spec.Array != "" {
 		spec.Array = intake.SortIndexes(spec.Array)
 	}
+	s.shareNodes(view, spec, rpc.PrincipalOf(ctx))
 	sub.spec, sub.warnings = spec, append(sub.warnings, warnOfFewCPUs(view, spec)...)
 	if s.checkSpec(ctx, view, spec) != nil {
 		newer, err := newest()

@@ -5,7 +5,9 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/records"
+	"github.com/muster-hpc/muster/fsm/shape"
 	"github.com/muster-hpc/muster/fsm/tally"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
 	"github.com/muster-hpc/muster/sched"
@@ -115,6 +117,7 @@ func keepOf(v *fsm.View, j *apiv1.Job) *sched.Keep {
 	}
 	k := &sched.Keep{Partition: j.Status.Partition, Until: Time(a.KeepUntil), Proven: !j.Spec.AutomaticRecovery}
 	k.Elastic, k.Shrinks = j.Spec.Recovery.GetElastic() != nil, len(records.NoticeOf(a).GetLeaving()) > 0
+	k.Sizes = serviceSizes(j.Spec)
 	k.Undecided = a.Diagnosis.GetDeadline() != nil || a.Restart.GetPending() != nil
 	if tally.Holds(j) {
 		k.Counted = useOf(tally.UseOf(a))
@@ -139,6 +142,20 @@ func keepOf(v *fsm.View, j *apiv1.Job) *sched.Keep {
 		k.Fault = sched.NodeID(n.Number)
 	}
 	return k
+}
+
+// serviceSizes returns sched.Keep.Sizes. A service's last attempt may have had extra replicas, or was being scaled down.
+func serviceSizes(spec *apiv1.JobSpec) []int {
+	if !jobroles.HasService(spec) {
+		return nil
+	}
+	sizes := make([]int, len(shape.Components(spec.Resources)))
+	for _, role := range spec.Roles {
+		if role.Service && role.Shared == nil {
+			sizes[role.Component] = jobroles.CountNodes(spec, role)
+		}
+	}
+	return sizes
 }
 
 // keptGroups are the nodes that an attempt has without running there, besides some; each is a group.

@@ -58,6 +58,7 @@ func heldBy(v *fsm.View, id uint32) ([]tally.Key, tally.Use) {
 // TrialKeep returns what a running job would keep if it were restarted in place.
 func TrialKeep(j *apiv1.Job, a *apiv1.Attempt) *sched.Keep {
 	keep := &sched.Keep{Partition: j.Status.Partition, Until: sched.Never, Elastic: j.Spec.Recovery.GetElastic() != nil}
+	keep.Sizes = serviceSizes(j.Spec)
 	for _, g := range a.Placement.GetGroups() {
 		keep.Groups = append(keep.Groups, groupOf(g, nil))
 	}
