@@ -107,7 +107,7 @@ func OfStatus(job *apiv1.Job) []string {
 
 // IsProducerFor tells whether a job has outputs for another one: only jobs of the same user get them.
 func IsProducerFor(producer, job *apiv1.Job) bool {
-	return producer != nil && producer.Status.OutputsBlob != "" && producer.Owner.Uid == job.Owner.Uid
+	return producer != nil && (producer.Status.OutputsBlob != "" || wantsEvaluations(job, producer)) && producer.Owner.Uid == job.Owner.Uid
 }
 
 // FindProducers returns the jobs with outputs for another one that a fulfilled condition of it names. Who stands for several elements, of which each depends
@@ -116,7 +116,7 @@ func FindProducers(v *state.View, job *apiv1.Job, c dependency.Condition) []*api
 	var producers []*apiv1.Job
 	own := state.Elements(job)
 	switch {
-	case c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_SINGLETON:
+	case c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_SINGLETON, c.IsOnReadiness():
 	case c.One:
 		producers = append(producers, v.Element(c.Job, c.Element))
 	case v.ArrayUse(c.Job) == (state.ArrayUse{}):
@@ -230,7 +230,7 @@ func ReplaceInput(tx txn.Tx, job *apiv1.Job, s *apiv1.JobStatus, producer *apiv1
 	replaced := inputOf(producer)
 	DropInputs(tx, s, func(input *apiv1.JobInput) bool { return CompareInputs(input, replaced) == 0 })
 	if IsProducerFor(producer, job) {
-		GiveInputs(tx, s, []*apiv1.Job{producer})
+		GiveResults(tx, job, s, []*apiv1.Job{producer})
 	}
 }
 
@@ -244,13 +244,14 @@ func RefreshInputs(tx txn.Tx, job *apiv1.Job, s *apiv1.JobStatus) {
 		if input.ArrayIndex != nil {
 			producer = tx.State.Element(input.JobId, *input.ArrayIndex)
 		}
-		return producer.GetStatus().GetState() == apiv1.JobState_JOB_STATE_COMPLETED && producer.Status.OutputsBlob == ""
+		hasNoOutputs := producer.GetStatus().GetState() == apiv1.JobState_JOB_STATE_COMPLETED && producer.Status.OutputsBlob == ""
+		return hasNoOutputs && !wantsEvaluations(job, producer)
 	})
 	var producers []*apiv1.Job
 	for _, d := range job.Spec.Dependencies {
 		producers = append(producers, FindProducers(tx.View(), job, dependency.Of(d))...)
 	}
-	GiveInputs(tx, s, producers)
+	GiveResults(tx, job, s, producers)
 }
 
 // ForgetInputs drops the outputs of a job's former dependencies. The new ones hand theirs over as they are met.

@@ -18,7 +18,7 @@ type ConditionClass uint32
 const (
 	// AwaitsRequeue is a condition that has failed.
 	AwaitsRequeue ConditionClass = 1 << iota
-	// AwaitsStart is an open condition of the kind "after".
+	// AwaitsStart is an open condition of the kind "after" or "afterready".
 	AwaitsStart
 	// AwaitsEnd is any other open condition.
 	AwaitsEnd
@@ -76,7 +76,7 @@ func classOfCondition(c dependency.Condition) ConditionClass {
 	switch {
 	case c.Never:
 		return AwaitsRequeue
-	case c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER:
+	case c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER, c.IsOnReadiness():
 		return AwaitsStart
 	default:
 		return AwaitsEnd

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/archive"
+	"github.com/muster-hpc/muster/fsm/outputs"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
@@ -130,7 +131,7 @@ func selectJobs(view *fsm.View, now time.Time, fromID uint32) (ids []uint32, nex
 		if !end.Before(latest) && isNeededInState(view, job) {
 			continue
 		}
-		if hasElementOutputs(job) && awaited()[job.Id] {
+		if outputs.IsListedEvaluation(view, job) || hasElementOutputs(job) && awaited()[job.Id] {
 			continue
 		}
 		if len(ids) == archive.MaxBatchJobs || steps >= maxBatchSteps {

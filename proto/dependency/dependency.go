@@ -38,6 +38,8 @@ var words = map[apiv1.DependencyKind]string{
 	apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_NOT_OK:        "afternotok",
 	apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_CORRESPONDING: "aftercorr",
 	apiv1.DependencyKind_DEPENDENCY_KIND_SINGLETON:           "singleton",
+	apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_READY:         "afterready",
+	apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_EVALUATIONS:   "aftereval",
 }
 
 var kinds = func() map[string]apiv1.DependencyKind {
@@ -63,6 +65,16 @@ func Of(d *apiv1.Dependency) Condition {
 // IsSingleton reports whether a dependency is on the older jobs of the same name and user.
 func IsSingleton(d *apiv1.Dependency) bool {
 	return d.GetKind() == apiv1.DependencyKind_DEPENDENCY_KIND_SINGLETON
+}
+
+// IsOnReadiness reports whether the condition is afterready.
+func (c Condition) IsOnReadiness() bool {
+	return c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_READY
+}
+
+// IsOnEvaluations reports whether the condition is aftereval.
+func (c Condition) IsOnEvaluations() bool {
+	return c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_EVALUATIONS
 }
 
 // Message returns the condition as the API has it.
@@ -153,7 +165,7 @@ func parse(all []Condition, item string) ([]Condition, error) {
 	kind, known := kinds[strings.ToLower(word)]
 	switch {
 	case !known:
-		return nil, fmt.Errorf("%q is no kind of dependency: after, afterany, afterok, afternotok, aftercorr and singleton are", word)
+		return nil, fmt.Errorf("%q is no kind of dependency: after, afterany, afterok, afternotok, aftercorr, afterready, aftereval and singleton are", word)
 	case kind == apiv1.DependencyKind_DEPENDENCY_KIND_SINGLETON:
 		if named {
 			return nil, errors.New("singleton names no job")

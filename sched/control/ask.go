@@ -226,6 +226,9 @@ func (a *around) explain(q *apiv1.ExplainJobRequest) (*apiv1.ExplainJobResponse,
 		if strings.Contains(s.Dependency, "aftercorr") {
 			text += "; aftercorr also fails if that array has no element of this index"
 		}
+		if strings.Contains(s.Dependency, "aftereval") {
+			text += "; aftereval also fails if no evaluation has completed: see muster checkpoint list, and requeue one"
+		}
 		return &apiv1.ExplainJobResponse{Reason: s.Reason, Sentence: text}, nil
 	}
 	id, view, limits := sched.JobID(job.Id), a.m.View(), a.r.c.limits

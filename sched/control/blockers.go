@@ -74,6 +74,11 @@ func awaitedJobs(v *fsm.View, job *apiv1.Job) (awaited []*apiv1.Job) {
 		default:
 			awaited = slices.AppendSeq(awaited, v.ArrayRecords(c.Job, true))
 		}
+		if c.IsOnEvaluations() && !c.Never && len(awaited) > 0 {
+			for _, id := range awaited[len(awaited)-1].GetStatus().GetVerifiedCheckpoints().GetActiveJobIds() {
+				awaited = append(awaited, v.Job(id))
+			}
+		}
 	}
 	return slices.DeleteFunc(awaited, func(j *apiv1.Job) bool { return j == nil || state.Ended(j.Status.State) })
 }

@@ -39,9 +39,10 @@ func Conditions(all []*apiv1.Dependency, anyOf bool) string {
 	return dependency.Write(conditionsOf(all), anyOf)
 }
 
-// JobChanged notes that a job started or ended, or has another name: others may wait for that. old is the job as it was.
+// JobChanged notes that a job started, became ready or ended, or has another name: others may wait for that. old is the job as it was.
 func (m *Manager) JobChanged(old, now *apiv1.Job) {
-	if m.State.Level() >= level.Arrays && (old.Status.State != now.Status.State || old.Spec.Name != now.Spec.Name) {
+	becameReady := now.Status.ServicesReady && !old.Status.ServicesReady
+	if m.State.Level() >= level.Arrays && (old.Status.State != now.Status.State || old.Spec.Name != now.Spec.Name || becameReady) {
 		use := m.State.ArrayUse(now.Status.ArrayJobId)
 		m.moved = append(m.moved, move{old, now.Id, use.Failed == 1, decidesWhole(old, now, use)})
 	}
@@ -79,6 +80,7 @@ func (m *Manager) ReleaseWaiting() {
 		}
 		m.releaseSingletons(m.moved[i].old)
 		m.Evaluations.FollowEvaluations(now)
+		m.reviewTrainingWaiters(m.moved[i], now)
 	}
 	clear(m.moved)
 	m.moved, m.requeued, m.upstream = m.moved[:0], nil, nil
@@ -91,6 +93,10 @@ func (m *Manager) Reopen(now *apiv1.Job) {
 		m.reopenWaiters(now)
 		return
 	}
+	m.noteRequeued(now)
+}
+
+func (m *Manager) noteRequeued(now *apiv1.Job) {
 	if m.requeued == nil {
 		m.requeued = map[uint32]bool{}
 	}
@@ -205,6 +211,9 @@ func VerdictOn(v *state.View, job *apiv1.Job, c *dependency.Condition) (verdict,
 		}
 		return Waiting, nil
 	}
+	if isOnStage(*c) {
+		return judgeStage(v, *c), nil
+	}
 	s := standOf(v, *c)
 	if c.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_CORRESPONDING && !c.One && job.Status.ArrayJobId != 0 && v.ArrayUse(c.Job) != (state.ArrayUse{}) {
 		first := state.Elements(job).First() // The others are as far: see divide.
@@ -308,6 +317,7 @@ func (m *Manager) Reassess(job *apiv1.Job) {
 		}
 	}
 	for _, c := range all {
+		m.submitLastEvaluations(c)
 		job = m.handOverByElement(job, c)
 	}
 	remain := all[:0:0]
@@ -334,7 +344,7 @@ func (m *Manager) Reassess(job *apiv1.Job) {
 	}
 	if len(producers) > 0 {
 		m.Budget.Spend(len(job.Status.Inputs))
-		job = m.ChangeJob(job, func(s *apiv1.JobStatus) { outputs.GiveInputs(m.Tx, s, producers) })
+		job = m.ChangeJob(job, func(s *apiv1.JobStatus) { outputs.GiveResults(m.Tx, job, s, producers) })
 	}
 	switch {
 	case anyOf && done > 0, len(remain) == 0:
@@ -443,9 +453,12 @@ func needsSuccess(v *state.View, c dependency.Condition) bool {
 	return asksForSuccess && v.Level() >= level.Archive
 }
 
-// CheckOutcomesKnown refuses a dependency on the success of a job that the view does not have.
+// CheckOutcomesKnown refuses a dependency on the success of a job that the view does not have, or on a stage that the job lacks.
 func CheckOutcomesKnown(v *state.View, dependencies []*apiv1.Dependency) *apiv1.ErrorDetail {
 	for _, d := range dependencies {
+		if refusal := checkStage(v, dependency.Of(d)); refusal != nil {
+			return refusal
+		}
 		if c := dependency.Of(d); needsSuccess(v, c) && !standOf(v, c).known {
 			return txn.Refuse("DEPENDENCY_INVALID", txn.JobSubject(c.Job),
 				"%s cannot be judged: job %d never existed, or is older than the cluster's history. Remove the dependency, or use afterany", c, c.Job)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/muster-hpc/muster/fsm/admission"
+	"github.com/muster-hpc/muster/fsm/blobs"
 	"github.com/muster-hpc/muster/fsm/internal/evaluations"
 	"github.com/muster-hpc/muster/fsm/internal/runs"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -89,8 +90,9 @@ func (s *Store) HoldWithoutInputs(before, status *apiv1.JobStatus) {
 	}
 	status.Held, status.EligibleTime = max(status.Held, records.HeldByUser), nil
 	status.Reason = records.StandingReason(status)
-	status.Sentence = fmt.Sprintf("held, because the outputs of its dependencies exceed the limit of %d jobs or %d MiB; "+
-		"collect them in smaller groups, or release the job to run it without MUSTER_OUTPUTS", outputs.MaxInputs, outputs.MaxInputsBytes>>20)
+	status.Sentence = fmt.Sprintf("held, because the outputs of its dependencies exceed the limit of %d jobs or %d MiB (%d MiB for one aftereval); "+
+		"collect them in smaller groups, or release the job to run it without MUSTER_OUTPUTS",
+		outputs.MaxInputs, outputs.MaxInputsBytes>>20, blobs.MaxBlobBytes>>20)
 	s.NoteHeldByMuster(status)
 }
 

@@ -50,6 +50,8 @@ class Client:
         env: Mapping[str, str] | None = None,
         work_dir: str | os.PathLike[str] = "",
         after_ok: Sequence[int] = (),
+        after_ready: Sequence[int] = (),
+        after_eval: Sequence[int] = (),
         spec: Mapping[str, JSON] | None = None,
         policy: str | Mapping[str, JSON] | None = None,
         evaluate: str | None = None,
@@ -69,6 +71,8 @@ class Client:
         check_values("env", env, str)
         check_type("work_dir", work_dir, str, os.PathLike)
         check_items("after_ok", after_ok, int)
+        check_items("after_ready", after_ready, int)
+        check_items("after_eval", after_eval, int)
         check_type("spec", spec, Mapping, NONE)
         check_json("spec", spec)
         check_type("policy", policy, str, Mapping, NONE)
@@ -83,7 +87,8 @@ class Client:
                 raise ValueError(f"{argument} must be at least 1, and needs a script in evaluate")
         if not key:
             raise ValueError("a job needs a key, such as 'run-7/train', so that a retry cannot submit it twice")
-        dependencies: list[JSON] = [{"kind": "DEPENDENCY_KIND_AFTER_OK", "jobId": job_id} for job_id in after_ok]
+        awaited = {"OK": after_ok, "READY": after_ready, "EVALUATIONS": after_eval}
+        dependencies: list[JSON] = [{"kind": "DEPENDENCY_KIND_AFTER_" + kind, "jobId": job_id} for kind, ids in awaited.items() for job_id in ids]
         fields: dict[str, JSON] = {"name": name, "args": list(args), "workDir": os.fspath(work_dir), "dependencies": dependencies, **(spec or {})}
         job: dict[str, JSON] = {"idempotencyKey": key, "scriptText": script, "applyDirectives": True, "env": dict(env or {}), "spec": fields}
         if policy is not None:

@@ -65,6 +65,12 @@ class Job:
         return self.state not in _ACTIVE_STATES
 
     @property
+    def label(self) -> str:
+        """The id as the commands write it: "17", or "20_5" for an element of an array."""
+        array_id = Message(self.record).child("status").read("arrayJobId", int)
+        return str(array_id or self.id) if self.array_index is None else f"{array_id}_{self.array_index}"
+
+    @property
     def intervention(self) -> str:
         """Why the job needs a person, and the remedy; empty if it needs none."""
         return Message(self.record).child("status").child("intervention").read("message", str)
@@ -87,11 +93,11 @@ class Outcome:
     def check(self) -> None:
         """Raises unless the job has completed: JobBlocked, JobFailed, or TimeoutError if it still may."""
         if self.blocked:
-            raise JobBlocked("failed_precondition", f"job {self.job.id} cannot start, because a job that it depends on has failed")
+            raise JobBlocked("failed_precondition", f"job {self.job.label} cannot start, because a job that it depends on has failed")
         if not self.ended:
-            raise TimeoutError(f"job {self.job.id} is still {self.state}")
+            raise TimeoutError(f"job {self.job.label} is still {self.state}")
         if not self.succeeded:
-            raise JobFailed("failed_precondition", f"job {self.job.id} is {self.state}, with exit code {self.exit_code}: {self.job.message}")
+            raise JobFailed("failed_precondition", f"job {self.job.label} is {self.state}, with exit code {self.exit_code}: {self.job.message}")
 
 
 class JobId(int):

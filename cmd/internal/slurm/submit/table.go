@@ -117,7 +117,7 @@ func schedulingRows() []row {
 			help: "remove the job if it cannot finish by this time (formats as for --begin)", example: "2030-12-01T08:00",
 			set: store(dialects(slurmTime, musterTime), func(j *job, at *timestamppb.Timestamp) { j.Deadline = at })},
 		{name: "dependency", short: 'd', meta: "TYPE:JOB[:JOB...],...", commands: allCommands, env: "*_DEPENDENCY",
-			help: "wait for other jobs: after, afterany, afterok, afternotok, aftercorr, singleton; ? instead of a comma means any", example: "afterok:17",
+			help: "wait for other jobs: after, afterany, afterok, afternotok, aftercorr, afterready, aftereval, singleton; ? instead of a comma means any", example: "afterok:17",
 			set: setDependency},
 		{name: "kill-on-invalid-dep", meta: "yes|no", commands: Sbatch | musterCommands, env: "SBATCH_KILL_INVALID_DEP",
 			help: "cancel the job if its dependencies can never be satisfied", example: "yes",
