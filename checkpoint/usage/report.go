@@ -23,11 +23,11 @@ var ErrTooManyRows = fmt.Errorf("the report has more than %d rows: choose a shor
 // Layout says which time a report covers and how it is divided.
 type Layout struct {
 	// Start is inclusive and End exclusive.
-	Start, End        time.Time
-	Period            apiv1.UsagePeriod
-	Zone              *time.Location
-	ByAccount, ByUser bool
-	ByPartition       bool
+	Start, End          time.Time
+	Period              apiv1.UsagePeriod
+	Zone                *time.Location
+	ByAccount, ByUser   bool
+	ByPartition, ByName bool
 }
 
 // Job is what a report needs to know of a job.
@@ -36,8 +36,8 @@ type Job struct {
 	Account, User string
 	Spans         []checkpoint.Span
 	gpuRuns       []gpuRun
-	// Partition is where it ran last. It is no part of the encoded form.
-	Partition string
+	// Partition is where it ran last. It and Name are no part of the encoded form.
+	Partition, Name string
 }
 
 // JobOf returns the usage of a job until its end, or until now.
@@ -45,7 +45,7 @@ func JobOf(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoint
 	return Job{
 		ID: job.GetId(), UID: job.GetOwner().GetUid(), Account: job.GetSpec().GetAccount(), User: job.GetOwner().GetUser(),
 		Spans: checkpoint.Spans(job, attempts, ledger, now), gpuRuns: gpuRunsOf(attempts, now),
-		Partition: job.GetStatus().GetPartition(),
+		Partition: job.GetStatus().GetPartition(), Name: job.GetSpec().GetName(),
 	}
 }
 
@@ -61,8 +61,8 @@ type Report struct {
 }
 
 type rowKey struct {
-	period                   int
-	partition, account, user string
+	period                         int
+	partition, account, user, name string
 }
 
 // sums are device-milliseconds.
@@ -102,6 +102,9 @@ func (r *Report) Add(job Job) error {
 	}
 	if r.layout.ByUser {
 		key.user = job.User
+	}
+	if r.layout.ByName {
+		key.name = job.Name
 	}
 	var row *sums // of key.period; most jobs need only one
 	for _, span := range job.Spans {
@@ -152,16 +155,16 @@ func (r *Report) rowFor(key rowKey) *sums {
 	return row
 }
 
-// Rows returns the rows by period, partition, account and user.
+// Rows returns the rows by period, partition, account, user and name.
 func (r *Report) Rows() []*apiv1.UsageRow {
 	keys := slices.SortedFunc(maps.Keys(r.rows), func(a, b rowKey) int {
 		return cmp.Or(cmp.Compare(a.period, b.period), cmp.Compare(a.partition, b.partition),
-			cmp.Compare(a.account, b.account), cmp.Compare(a.user, b.user))
+			cmp.Compare(a.account, b.account), cmp.Compare(a.user, b.user), cmp.Compare(a.name, b.name))
 	})
 	rows := make([]*apiv1.UsageRow, len(keys))
 	for i, key := range keys {
 		rows[i] = r.rows[key].toRow(r.edges[key.period], r.edges[key.period+1])
-		rows[i].Partition, rows[i].Account, rows[i].User = key.partition, key.account, key.user
+		rows[i].Partition, rows[i].Account, rows[i].User, rows[i].Name = key.partition, key.account, key.user, key.name
 	}
 	return rows
 }

@@ -19,7 +19,7 @@ func TestOneElementNeverPassesForItsArray(t *testing.T) {
 	single := s.Must(s.Dir, "sbatch", "--parsable", "--wait", "--wrap", "true")
 
 	warning := fmt.Sprintf("job %s is an array; this is only about %s.", array, element)
-	for _, command := range []string{"show job %s", "show job %s --json", "show step %s.batch", "postmortem %s", "logs %s", "checkpoint list %s"} {
+	for _, command := range []string{"show job %s", "show job %s --json", "show step %s.batch", "logs %s", "checkpoint list %s"} {
 		for job, wantsWarning := range map[string]bool{array: true, element: false, single: false} {
 			line := fmt.Sprintf(command, job)
 			got := s.Run(s.Dir, "muster", strings.Fields(line)...)
@@ -35,9 +35,14 @@ func TestOneElementNeverPassesForItsArray(t *testing.T) {
 		}
 	}
 
-	want := fmt.Sprintf("No attempt of job %s has failed", element)
-	if got := s.Must(s.Dir, "muster", "postmortem", array); got != want {
-		t.Errorf("muster postmortem: %q, want %q", got, want)
+	for line, want := range map[string]string{
+		"postmortem " + array:   fmt.Sprintf("Array %s: 2 of 3 elements had a failure", array),
+		"postmortem " + element: fmt.Sprintf("No attempt of job %s has failed", element),
+		"output get " + array:   element + "  COMPLETED",
+	} {
+		if got := s.Must(s.Dir, "muster", strings.Fields(line)...); !strings.Contains(got, want) {
+			t.Errorf("muster %s: %q, want %q", line, got, want)
+		}
 	}
 }
 

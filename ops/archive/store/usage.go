@@ -36,7 +36,7 @@ func (s *Store) ScanUsage(ctx context.Context, start, end time.Time, visit func(
 	})
 }
 
-// ScanUsageWithPartitions is ScanUsage with Job.Partition. Only the whole records have that, so it is slower.
+// ScanUsageWithPartitions is ScanUsage with Job.Partition and Job.Name. Only the whole records have those, so it is slower.
 func (s *Store) ScanUsageWithPartitions(ctx context.Context, start, end time.Time, visit func(usage.Job) bool) error {
 	const selection = "SELECT records.record FROM usage CROSS JOIN records USING (id)"
 	return s.scanAllocated(ctx, selection, start, end, func(encoded []byte) (bool, error) {

@@ -79,22 +79,22 @@ func TestADamagedUsageRowFailsTheScan(t *testing.T) {
 	}
 }
 
-func TestArchivedJobsAreReportedByPartition(t *testing.T) {
+func TestArchivedJobsAreReportedByPartitionAndName(t *testing.T) {
 	s, batch := openNew(t), Batch{Name: 1}
-	for i, partition := range []string{"early", "gpu", "debug", "gpu"} {
+	for i, partition := range []string{"early", "gpu", "debug", "gpu", "gpu"} {
 		record := gpuJob(uint32(i+1), 10+100*i)
-		record.Job.Status.Partition = partition
+		record.Job.Status.Partition, record.Job.Spec.Name = partition, fmt.Sprint("run", min(i, 3))
 		batch.Jobs = append(batch.Jobs, record)
 	}
 	must(t, s.Append(t.Context(), batch))
-	report, err := usage.NewReport(usage.Layout{Start: second(10), End: second(1000), Zone: time.UTC, ByPartition: true})
+	report, err := usage.NewReport(usage.Layout{Start: second(10), End: second(1000), Zone: time.UTC, ByPartition: true, ByName: true})
 	must(t, err)
 	must(t, s.ScanUsageWithPartitions(t.Context(), second(10), second(1000), func(job usage.Job) bool { return report.Add(job) == nil }))
 	var got []string
 	for _, row := range report.Rows() {
-		got = append(got, fmt.Sprintf("%s %d %.0f", row.Partition, row.Jobs, row.GpuHours*3600))
+		got = append(got, fmt.Sprintf("%s %s %d %.0f", row.Partition, row.Name, row.Jobs, row.GpuHours*3600))
 	}
-	if want := []string{"debug 1 800", "gpu 2 1600"}; !slices.Equal(got, want) {
+	if want := []string{"debug run2 1 800", "gpu run1 1 800", "gpu run3 2 1600"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -29,20 +29,31 @@ func ListCommand(a *cli.App) *cobra.Command {
 	var s jobselect.Selection
 	var all bool
 	var limit int
+	var from, to string
 	c := &cobra.Command{
 		Use: "jobs [flags] [JOB…]", Short: "List jobs",
-		Long: "List pending and running jobs. With --all, a terminal --state or job ids, also list finished jobs, as far back as the history goes.",
+		Long: `List pending and running jobs. With --all, a terminal --state, a time or job ids, also list finished jobs, as far back as the history goes.
+
+A time is 12h (that long ago), 2026-03-01 or 2026-03-01T08:00 (local time), or RFC 3339 with an offset.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			filter, err := jobselect.MakeFilter(c.Context(), a, s, args)
 			if err != nil {
 				return err
 			}
-			filter.Active = !all && len(args) == 0 && len(s.States) == 0
+			if filter.EndedSince, err = cli.ParseTimeOrAge("--from", from, time.Now()); err != nil {
+				return err
+			}
+			if filter.SubmittedBefore, err = cli.ParseTimeOrAge("--to", to, time.Now()); err != nil {
+				return err
+			}
+			filter.Active = !all && len(args) == 0 && len(s.States) == 0 && from == "" && to == ""
 			return a.WithClient(c.Context(), func(api *client.Client) error { return listJobs(c.Context(), a, api, filter, limit) })
 		},
 	}
 	s.AddFlags(c.Flags())
 	c.Flags().BoolVarP(&all, "all", "a", false, "include finished jobs")
+	c.Flags().StringVar(&from, "from", "", "only jobs that had not ended by this `time`")
+	c.Flags().StringVar(&to, "to", "", "only jobs that were submitted before this `time`")
 	c.Flags().IntVar(&limit, "limit", 0, "list only the newest `n` jobs (0: all)")
 	return c
 }

@@ -82,8 +82,12 @@ const maxOutputsRead = 4 << 20
 
 func outputGet(a *cli.App) *cobra.Command {
 	var unfinished bool
+	var order string
 	c := &cobra.Command{
 		Use: "get JOB [KEY]", Short: "Print a job's published results, or one value",
+		Long: `Print a job's published results, or one value. For the id of an array, print a table with a row for each element.
+The table shortens long values; --json has them whole.`,
+		Example: "  muster output get 17 loss\n  muster output get 20 --sort loss\n  muster output get 20 --sort=-accuracy --json",
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 0 || len(args) > 2 {
 				return cli.Usagef("output get needs a job id and an optional key: %s", c.UseLine())
@@ -93,6 +97,20 @@ func outputGet(a *cli.App) *cobra.Command {
 				return err
 			}
 			return a.WithClient(c.Context(), func(api *client.Client) error {
+				records, err := jobselect.ListArray(c.Context(), api, args[0])
+				if err != nil {
+					return err
+				}
+				if len(records) > 0 {
+					rows, err := fetchArrayOutputs(c.Context(), api, records, unfinished)
+					if err != nil {
+						return err
+					}
+					return printArrayOutputs(a, rows, args[1:], order)
+				}
+				if order != "" {
+					return cli.Usagef("--sort needs the id of a whole array, which %s is not", args[0])
+				}
 				request := &apiv1.GetOutputsRequest{JobId: id, ArrayIndex: element, Unfinished: unfinished}
 				answer, err := api.Jobs().GetOutputs(c.Context(), request)
 				if err != nil {
@@ -109,6 +127,7 @@ func outputGet(a *cli.App) *cobra.Command {
 			})
 		},
 	}
+	c.Flags().StringVar(&order, "sort", "", "sort an array's elements by this `key`, lowest first; -KEY puts the highest first")
 	c.Flags().BoolVar(&unfinished, "unfinished", false, "include results of a running job, which are final only if the job succeeds")
 	return c
 }

@@ -2,6 +2,9 @@ package jobs
 
 import (
 	"bytes"
+	"encoding/json"
+	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -39,6 +42,23 @@ func TestAWordIsANumberOnlyIfItReadsBackTheSame(t *testing.T) {
 			if want := `{"v":` + quote + strings.ReplaceAll(value, "\n", `\n`) + quote + "}"; err != nil || string(got) != want {
 				t.Errorf("%s, %v; want %s", got, err, want)
 			}
+		}
+	}
+}
+
+func TestAnArraysTableSortsNumbersFirstInEitherDirection(t *testing.T) {
+	for order, want := range map[string]string{"loss": "1_3 1_4 1_2 1_1 1_0", "-loss": "1_2 1_4 1_3 1_1 1_0", "": "1_0 1_1 1_2 1_3 1_4"} {
+		rows := []elementOutputs{{Job: "1_0"}}
+		for i, loss := range []string{`"nan"`, `10`, `"0.250"`, `9`} {
+			rows = append(rows, elementOutputs{Job: fmt.Sprint("1_", i+1), Outputs: map[string]json.RawMessage{"loss": []byte(loss)}})
+		}
+		var out bytes.Buffer
+		err := printArrayOutputs(&cli.App{Out: &out}, rows, nil, order)
+		if got := strings.Join(regexp.MustCompile(`1_\d`).FindAllString(out.String(), -1), " "); err != nil || got != want {
+			t.Errorf("--sort=%s: %v\n%s", order, err, &out)
+		}
+		if err := printArrayOutputs(&cli.App{Out: &out}, rows, nil, "los"); err == nil {
+			t.Error("a misspelled key was taken")
 		}
 	}
 }

@@ -255,12 +255,12 @@ func changedDirectives(table *option.Table, name string, oldScript, newScript []
 
 func (r *restart) describeResult(ctx context.Context, api *client.Client, before *apiv1.GetJobResponse, spec *apiv1.JobSpec,
 	ledger []*apiv1.Checkpoint) {
-	id, out := before.Job.Id, r.app.Out
+	id, name, out := before.Job.Id, jobreport.Name(before.Job), r.app.Out
 	if r.isRepeated(before) {
-		fmt.Fprintf(out, "Job %d has had this request already\n", id)
+		fmt.Fprintf(out, "Job %s has had this request already\n", name)
 		return
 	}
-	text := fmt.Sprintf("Job %d restarts", id)
+	text := fmt.Sprintf("Job %s restarts", name)
 	if r.request.FromStep != nil {
 		text += fmt.Sprintf(" from step %d", r.fromStep)
 	}

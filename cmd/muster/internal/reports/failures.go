@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
@@ -38,10 +37,10 @@ A time is 12h (that long ago), 2026-03-01 or 2026-03-01T08:00 (local time), or R
 			if table == nil {
 				return cli.Usagef("--by=%s: use incident, node or cause", by)
 			}
-			if request.StartTime, err = parseTimeOrAge("--from", from); err != nil {
+			if request.StartTime, err = cli.ParseTimeOrAge("--from", from, time.Now()); err != nil {
 				return err
 			}
-			if request.EndTime, err = parseTimeOrAge("--to", to); err != nil {
+			if request.EndTime, err = cli.ParseTimeOrAge("--to", to, time.Now()); err != nil {
 				return err
 			}
 			return a.WithClient(ctx, func(api *client.Client) error {
@@ -86,26 +85,6 @@ func describeGaps(request *apiv1.ListFailuresRequest, report *apiv1.ListFailures
 		gaps = append(gaps, fmt.Sprintf("only the first %d rows are listed, but the totals count all; name nodes or a shorter period", maxFailureRows))
 	}
 	return gaps
-}
-
-// parseTimeOrAge returns nil for no text.
-func parseTimeOrAge(flag, text string) (*timestamppb.Timestamp, error) {
-	if text == "" {
-		return nil, nil
-	}
-	if days, isDays := strings.CutSuffix(text, "d"); isDays {
-		if age, err := time.ParseDuration(days + "h"); err == nil {
-			return timestamppb.New(time.Now().Add(-24 * age)), nil
-		}
-	}
-	if age, err := time.ParseDuration(text); err == nil {
-		return timestamppb.New(time.Now().Add(-age)), nil
-	}
-	at, err := parseUsageTime(flag, text, time.Local)
-	if err != nil {
-		return nil, cli.Usagef("%v, or an age such as 12h or 7d", err)
-	}
-	return at, nil
 }
 
 var incidentWords = map[apiv1.Incident_Kind]string{

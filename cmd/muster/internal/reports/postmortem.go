@@ -35,10 +35,18 @@ func PostmortemCommand(a *cli.App) *cobra.Command {
 the work lost, and what happens next and why.
 It also lists restarts on request, and the nodes, steps and replica groups that attempts outlived.
 Attempts that a user cancelled or requeued are shown only with --attempt.
+For the id of an array, group the elements by the first error of their latest failure.
 Inside a job, JOB defaults to the current job.`,
-		RunE: jobselect.OnJob(a, func(ctx context.Context, api *client.Client, job uint32) error {
-			return printPostmortem(ctx, a, api, job, attempt)
-		}),
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) == 1 && attempt == 0 {
+				if isArray, err := printIfArray(c.Context(), a, args[0]); isArray || err != nil {
+					return err
+				}
+			}
+			return jobselect.WithJob(a, c, args, func(ctx context.Context, api *client.Client, job uint32) error {
+				return printPostmortem(ctx, a, api, job, attempt)
+			})
+		},
 	}
 	c.Flags().Uint32Var(&attempt, "attempt", 0, "show only the attempt with this `number` (from 1), even if it did not fail")
 	return c
@@ -187,7 +195,7 @@ func (q *inquest) attempts(only uint32) ([]*failure, error) {
 		}
 	}
 	if only != 0 && len(found) == 0 {
-		return nil, fmt.Errorf("job %d has no record of attempt %d: its latest attempt is %d", q.job.Id, only, q.job.Status.Attempt)
+		return nil, fmt.Errorf("job %s has no record of attempt %d: its latest attempt is %d", jobreport.Name(q.job), only, q.job.Status.Attempt)
 	}
 	return found, nil
 }
@@ -320,7 +328,7 @@ func (q *inquest) next(at, next *apiv1.Attempt, from string) string {
 	case job.Status.Intervention != nil:
 		return fmt.Sprintf("the job is %s; it then restarts %s", notation.Printable(job.Status.Intervention.Message), from)
 	case job.Status.Held != 0:
-		return fmt.Sprintf("the job is held (%s); after `muster release %d` it restarts %s", describe.JobReason(job), job.Id, from)
+		return fmt.Sprintf("the job is held (%s); after `muster release %s` it restarts %s", describe.JobReason(job), jobreport.Name(job), from)
 	case at.EndTime == nil:
 		return "the attempt is still running"
 	}
@@ -330,7 +338,8 @@ func (q *inquest) next(at, next *apiv1.Attempt, from string) string {
 // print writes a page.
 func (f *failure) print(a *cli.App, q *inquest) {
 	what := cmp.Or(f.outcome, "did not fail")
-	fmt.Fprintf(a.Out, "Job %d %s, attempt %d of %d: %s\n", q.job.Id, notation.Printable(q.job.Spec.GetName()), f.Attempt, q.job.Status.Attempt, what)
+	fmt.Fprintf(a.Out, "Job %s %s, attempt %d of %d: %s\n",
+		jobreport.Name(q.job), notation.Printable(q.job.Spec.GetName()), f.Attempt, q.job.Status.Attempt, what)
 	p := &cli.Fields{}
 	f.FirstError.addFields(p)
 	p.Add("  Cause", "%s", f.Sentence)

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/muster-hpc/muster/checkpoint/usage"
 	"github.com/muster-hpc/muster/cmd/internal/job/spreadsheet"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -20,9 +19,9 @@ import (
 
 // usageOptions are the flags of `muster usage`.
 type usageOptions struct {
-	from, to, zone                  string
-	by, accounts, users, partitions []string
-	csv, reservations               bool
+	from, to, zone                   string
+	by, accounts, users, partitions  []string
+	csv, reservations, exactAccounts bool
 }
 
 // UsageCommand is `muster usage`.
@@ -33,7 +32,8 @@ func UsageCommand(a *cli.App) *cobra.Command {
 		Long: `Report the GPU-hours and the goodput of running, finished and archived jobs. A job counts with the part of its time
 that lies in each period. CPU hours are those of jobs without GPUs.
 
-A time is 2026-03 or 2026-03-01 (its first instant), 2026-03-01T08:00, or RFC 3339 with an offset. Weeks begin on Monday.`,
+A time is 12h (that long ago), 2026-03 or 2026-03-01 (its first instant), 2026-03-01T08:00, or RFC 3339 with an offset.
+Weeks begin on Monday.`,
 		Example: "  muster usage\n  muster usage --from 2026-01 --to 2026-04 --by month,account --timezone Europe/Berlin --csv",
 		RunE: func(c *cobra.Command, _ []string) error {
 			if o.csv && a.JSON {
@@ -58,6 +58,12 @@ A time is 2026-03 or 2026-03-01 (its first instant), 2026-03-01T08:00, or RFC 33
 				if (request.ByPartition || len(request.Partitions) > 0) && !answer.PartitionsApplied {
 					return errors.New("the controllers are too old to report by partition: upgrade them, or use sreport job SizesByAccount Partitions=LIST")
 				}
+				if request.ByName && !answer.NamesApplied {
+					return errors.New("the controllers are too old to report by job name: upgrade them, or use sacct --name")
+				}
+				if request.WithSubaccounts && !answer.SubaccountsApplied {
+					fmt.Fprintln(a.ErrOut, "The controllers are too old to include sub-accounts: name each with --account.")
+				}
 				if answer.Restricted {
 					fmt.Fprintln(a.ErrOut, "Jobs are private on this cluster: the report covers only those that you may see.")
 				}
@@ -76,9 +82,10 @@ A time is 2026-03 or 2026-03-01 (its first instant), 2026-03-01T08:00, or RFC 33
 	flags := c.Flags()
 	flags.StringVar(&o.from, "from", "", "start `time`, inclusive (default: the start of this month)")
 	flags.StringVar(&o.to, "to", "", "end `time`, exclusive (default: now)")
-	flags.StringSliceVar(&o.by, "by", []string{"account"}, "`groups`: account, user, partition, and one of day, week and month")
+	flags.StringSliceVar(&o.by, "by", []string{"account"}, "`groups`: account, user, partition, name (of the job), and one of day, week and month")
 	flags.StringVar(&o.zone, "timezone", "UTC", "IANA time `zone` of times and periods")
-	flags.StringSliceVarP(&o.accounts, "account", "A", nil, "only jobs of these `accounts`, without their sub-accounts")
+	flags.StringSliceVarP(&o.accounts, "account", "A", nil, "only jobs of these `accounts` and their sub-accounts")
+	flags.BoolVar(&o.exactAccounts, "no-subaccounts", false, "with --account: leave out the sub-accounts")
 	flags.StringSliceVarP(&o.users, "user", "u", nil, "only jobs of these `users`")
 	flags.StringSliceVarP(&o.partitions, "partition", "p", nil, "only jobs of these `partitions`")
 	flags.BoolVar(&o.csv, "csv", false, "print CSV that is safe to open in a spreadsheet")
@@ -98,16 +105,15 @@ var usagePeriods = map[string]apiv1.UsagePeriod{
 // request translates the flags; now is in the report's time zone.
 func (o usageOptions) request(now time.Time) (*apiv1.GetUsageReportRequest, error) {
 	request := &apiv1.GetUsageReportRequest{TimeZone: now.Location().String(), Accounts: o.accounts, Users: o.users, Partitions: o.partitions}
+	request.WithSubaccounts = len(o.accounts) > 0 && !o.exactAccounts
 	var err error
-	request.StartTime, err = parseUsageTime("--from", cmp.Or(o.from, now.Format("2006-01")), now.Location())
+	request.StartTime, err = cli.ParseTimeOrAge("--from", cmp.Or(o.from, now.Format("2006-01")), now)
 	if err != nil {
 		return nil, err
 	}
-	if o.to != "" {
-		request.EndTime, err = parseUsageTime("--to", o.to, now.Location())
-		if err != nil {
-			return nil, err
-		}
+	request.EndTime, err = cli.ParseTimeOrAge("--to", o.to, now)
+	if err != nil {
+		return nil, err
 	}
 	for _, group := range o.by {
 		period, isPeriod := usagePeriods[group]
@@ -118,8 +124,10 @@ func (o usageOptions) request(now time.Time) (*apiv1.GetUsageReportRequest, erro
 			request.ByUser = true
 		case group == "partition":
 			request.ByPartition = true
+		case group == "name":
+			request.ByName = true
 		case !isPeriod:
-			return nil, cli.Usagef("--by: unknown group %q: use account, user, partition, day, week or month", group)
+			return nil, cli.Usagef("--by: unknown group %q: use account, user, partition, name, day, week or month", group)
 		case request.Period != apiv1.UsagePeriod_USAGE_PERIOD_UNSPECIFIED:
 			return nil, cli.Usagef("--by takes only one of day, week and month")
 		default:
@@ -127,20 +135,6 @@ func (o usageOptions) request(now time.Time) (*apiv1.GetUsageReportRequest, erro
 		}
 	}
 	return request, nil
-}
-
-func parseUsageTime(flag, text string, zone *time.Location) (*timestamppb.Timestamp, error) {
-	for _, layout := range []string{"2006-01", time.DateOnly} {
-		if date, err := time.Parse(layout, text); err == nil {
-			return timestamppb.New(usage.StartOfDay(date.Year(), date.Month(), date.Day(), zone)), nil
-		}
-	}
-	for _, layout := range []string{"2006-01-02T15:04", "2006-01-02T15:04:05", time.RFC3339} {
-		if t, err := time.ParseInLocation(layout, text, zone); err == nil {
-			return timestamppb.New(t), nil
-		}
-	}
-	return nil, cli.Usagef("%s: invalid time %q: use 2026-03, 2026-03-01 or 2026-03-01T08:00", flag, text)
 }
 
 // usagePrinter prints a usage report.
@@ -155,7 +149,7 @@ func (p usagePrinter) formatTime(t *timestamppb.Timestamp, layout string) string
 }
 
 // groupCells returns those of the cells that the report is grouped by.
-func (p usagePrinter) groupCells(partition, account, user string) []string {
+func (p usagePrinter) groupCells(partition, account, user, name string) []string {
 	var cells []string
 	if p.request.ByPartition {
 		cells = append(cells, partition)
@@ -166,16 +160,19 @@ func (p usagePrinter) groupCells(partition, account, user string) []string {
 	if p.request.ByUser {
 		cells = append(cells, user)
 	}
+	if p.request.ByName {
+		cells = append(cells, name)
+	}
 	return cells
 }
 
 // writeCSV writes no total, so that a spreadsheet can add up the columns.
 func (p usagePrinter) writeCSV(w io.Writer) error {
-	rows := [][]string{slices.Concat([]string{"start", "end"}, p.groupCells("partition", "account", "user"),
+	rows := [][]string{slices.Concat([]string{"start", "end"}, p.groupCells("partition", "account", "user", "name"),
 		[]string{"jobs", "gpu_hours", "useful_gpu_hours", "lost_gpu_hours", "cpu_hours", "goodput", "gpu_utilization", "max_gpu_memory_mb", "gpu_energy_kwh"})}
 	for _, r := range p.answer.Rows {
 		cells := []string{p.formatTime(r.StartTime, time.RFC3339), p.formatTime(r.EndTime, time.RFC3339)}
-		cells = append(cells, p.groupCells(r.Partition, r.Account, r.User)...)
+		cells = append(cells, p.groupCells(r.Partition, r.Account, r.User, r.Name)...)
 		cells = append(cells, fmt.Sprint(r.Jobs))
 		for _, number := range []float64{r.GpuHours, r.UsefulGpuHours, r.LostGpuHours, r.CpuHours, r.Goodput} {
 			cells = append(cells, fmt.Sprintf("%.6f", number))
@@ -197,7 +194,7 @@ func (p usagePrinter) writeTable(w io.Writer, colour bool) {
 	total := p.answer.Total
 	fmt.Fprintf(w, "Usage from %s to %s (%s)\n", p.formatTime(total.GetStartTime(), minutes), p.formatTime(total.GetEndTime(), minutes), p.answer.TimeZone)
 
-	labels := p.labelCells("PERIOD", "PARTITION", "ACCOUNT", "USER")
+	labels := p.labelCells("PERIOD", "PARTITION", "ACCOUNT", "USER", "NAME")
 	t := cli.Table{Header: slices.Concat(labels, []string{"JOBS", "GPU HOURS", "USEFUL", "LOST", "CPU HOURS", "GOODPUT"}), Right: map[int]bool{}}
 	if hasGPUReadings(total) {
 		t.Header = append(t.Header, "GPU UTIL", "PEAK GIB", "GPU KWH")
@@ -206,7 +203,7 @@ func (p usagePrinter) writeTable(w io.Writer, colour bool) {
 		t.Right[column] = true
 	}
 	for _, r := range p.answer.Rows {
-		t.Add(append(p.labelCells(p.periodName(r), r.Partition, cmp.Or(r.Account, "(none)"), r.User), p.figureCells(r)...)...)
+		t.Add(append(p.labelCells(p.periodName(r), r.Partition, cmp.Or(r.Account, "(none)"), r.User, r.Name), p.figureCells(r)...)...)
 	}
 	if len(labels) > 0 {
 		totalLabels := make([]string, len(labels))
@@ -217,11 +214,11 @@ func (p usagePrinter) writeTable(w io.Writer, colour bool) {
 }
 
 // labelCells is groupCells with the period in front, if the report has periods.
-func (p usagePrinter) labelCells(period, partition, account, user string) []string {
+func (p usagePrinter) labelCells(period, partition, account, user, name string) []string {
 	if p.request.Period == apiv1.UsagePeriod_USAGE_PERIOD_UNSPECIFIED {
-		return p.groupCells(partition, account, user)
+		return p.groupCells(partition, account, user, name)
 	}
-	return append([]string{period}, p.groupCells(partition, account, user)...)
+	return append([]string{period}, p.groupCells(partition, account, user, name)...)
 }
 
 func (p usagePrinter) periodName(r *apiv1.UsageRow) string {

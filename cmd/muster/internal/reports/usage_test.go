@@ -49,3 +49,11 @@ start,end,account,user,jobs,gpu_hours,useful_gpu_hours,lost_gpu_hours,cpu_hours,
 		}
 	}
 }
+
+func TestUsageTakesAnAgeAndIncludesSubaccounts(t *testing.T) {
+	now := time.Date(2026, 3, 1, 13, 0, 0, 0, time.UTC)
+	request, err := usageOptions{from: "12h", accounts: []string{"post"}, by: []string{"name"}}.request(now)
+	if err != nil || request.StartTime.AsTime().Hour() != 1 || !request.WithSubaccounts || !request.ByName {
+		t.Errorf("%v, %v", request, err)
+	}
+}

@@ -54,7 +54,8 @@ func (s usageService) GetUsageReport(ctx context.Context, request *apiv1.GetUsag
 	}
 	scan := usagescan.Scan{
 		View: view, History: history, Caller: rpc.PrincipalOf(ctx),
-		Accounts: request.Accounts, Users: request.Users, Partitions: request.Partitions, ByPartition: request.ByPartition,
+		Accounts: request.Accounts, Users: request.Users, Partitions: request.Partitions,
+		ByPartition: request.ByPartition, ByName: request.ByName,
 	}
 	if request.WithSubaccounts {
 		scan.Accounts = view.WithSubaccounts(request.Accounts)
@@ -70,7 +71,7 @@ func (s usageService) GetUsageReport(ctx context.Context, request *apiv1.GetUsag
 	}
 	return &apiv1.GetUsageReportResponse{
 		Rows: report.Rows(), Total: report.Total(), TimeZone: layout.Zone.String(), Restricted: scan.IsRestricted(), Info: s.core.ReadInfo(view),
-		PartitionsApplied: scan.NeedsPartitions(),
+		PartitionsApplied: scan.NeedsPartitions(), NamesApplied: request.ByName, SubaccountsApplied: request.WithSubaccounts,
 	}, nil
 }
 
@@ -86,7 +87,7 @@ func usageLayout(request *apiv1.GetUsageReportRequest, now time.Time) (usage.Lay
 	}
 	layout := usage.Layout{
 		Start: request.StartTime.AsTime(), End: now, Period: request.Period, Zone: zone, ByAccount: request.ByAccount, ByUser: request.ByUser,
-		ByPartition: request.ByPartition,
+		ByPartition: request.ByPartition, ByName: request.ByName,
 	}
 	if request.EndTime != nil {
 		layout.End = request.EndTime.AsTime()

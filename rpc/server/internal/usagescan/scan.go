@@ -20,8 +20,8 @@ type Scan struct {
 	Caller  *apiv1.Principal
 	// Accounts, Users and Partitions select jobs by name; empty means all.
 	Accounts, Users, Partitions []string
-	// ByPartition is set for a report that is divided by partition.
-	ByPartition bool
+	// ByPartition and ByName are set for a report that is divided so.
+	ByPartition, ByName bool
 }
 
 // NeedsPartitions reports whether the jobs' partitions matter.
@@ -56,7 +56,7 @@ func (s Scan) Fill(ctx context.Context, report *usage.Report) error {
 	var addErr error
 	start, end := report.Range()
 	scanHistory := s.History.ScanUsage
-	if s.NeedsPartitions() {
+	if s.NeedsPartitions() || s.ByName {
 		scanHistory = s.History.ScanUsageWithPartitions
 	}
 	scanErr := scanHistory(ctx, start, end, func(job usage.Job) bool {
