@@ -73,10 +73,12 @@ func TestSparesOfAHeterogeneousJobAreLikeItsLargestNodesAndServeEveryComponent(t
 
 func TestAHeterogeneousJobWaitsForANodeLikeTheOneThatItLost(t *testing.T) {
 	v, j := begun(t, 4, 0, smallAndLarge(2), 2)
-	start(v, *placementOf(v, gang(2, 1, 8, 600)), 600_000)
+	other := gang(2, 1, 8, 600)
+	other.Request.Include = []string{"n4"}
+	start(v, *placementOf(v, other), 600_000)
 	v.SetJob(j)
 	d := v.Plan(1000, DefaultLimits())
-	if why := d.Reason(1).Sentence; !strings.Contains(why, "8 GPUs") || !strings.Contains(why, "none is free now") {
+	if why := d.Reason(1).Sentence; !strings.Contains(why, "8 free GPUs") || !strings.Contains(why, "none is free now") {
 		t.Errorf("it waits because it %s", why)
 	}
 	for _, o := range v.Obstacles(1000, 1, d.Reservations) {
