@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -32,7 +33,9 @@ func Goodput(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []*apiv1.Checkpoi
 	mttf := jobMTTF(attempts, now, clusterMTTF)
 	g.MttfS = uint64(mttf / time.Second)
 	g.BestIntervalMs = uint64(BestInterval(time.Duration(g.SaveMs)*time.Millisecond, mttf).Milliseconds())
-	g.Advice = slices.Concat(advise(g), explainUnseen(g, attempts, ledger), adviseLead(job, g))
+	if !jobroles.HasOnlyServices(job.GetSpec()) {
+		g.Advice = slices.Concat(advise(g), explainUnseen(g, attempts, ledger), adviseLead(job, g))
+	}
 	return g
 }
 
@@ -109,21 +112,23 @@ type account struct {
 	releases []release
 }
 
-// release is a moment in milliseconds, until which an attempt had so many more devices than at its end.
+// release is a moment in milliseconds, until which an attempt had so many more devices than at its end. That is negative before a role
+// has grown.
 type release struct {
 	at      int64
-	devices uint64
+	devices int64
 }
 
 func releasesOf(t *apiv1.Attempt) (releases []release) {
-	var devices uint64
+	var devices int64
 	for _, change := range slices.Backward(t.GetMembership().GetChanges()) {
-		if r := change.GetReleased(); r != nil && hasGPUs(t) {
-			devices += uint64(r.Gpus)
-		} else if r != nil {
-			devices += uint64(r.Cpus)
-		} else {
+		switch released, added := change.GetReleased(), change.GetAdded(); {
+		case released == nil && added == nil:
 			continue
+		case hasGPUs(t):
+			devices += int64(released.GetGpus()) - int64(added.GetGpus())
+		default:
+			devices += int64(released.GetCpus()) - int64(added.GetCpus())
 		}
 		releases = append(releases, release{millis(change.GetTime()), devices})
 	}
@@ -151,7 +156,11 @@ func (a *account) splitTime(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []
 			next = millis(attempts[i+1].GetPlaceTime())
 		}
 		a.onGPUs, a.releases = a.keepsSpans && hasGPUs(t), releasesOf(t)
-		a.run(t, loadedAt(t, attempts, ledger, begun, r), counted[i], stoppedShare(job, t, a.end))
+		if jobroles.HasOnlyServices(job.GetSpec()) { // What a service has served is never repeated.
+			a.run(t, 0, math.MaxInt64, 0)
+		} else {
+			a.run(t, loadedAt(t, attempts, ledger, begun, r), counted[i], stoppedShare(job, t, a.end))
+		}
 		a.releases = nil
 		a.wait(job, t, next)
 	}
@@ -162,7 +171,7 @@ func (a *account) splitTime(job *apiv1.Job, attempts []*apiv1.Attempt, ledger []
 func (a *account) spend(until int64, p part, devices uint64) {
 	for ; len(a.releases) > 0; a.releases = a.releases[1:] {
 		next := a.releases[0]
-		if a.spendEvenly(min(until, next.at), p, devices+next.devices); until < next.at {
+		if a.spendEvenly(min(until, next.at), p, uint64(max(0, int64(devices)+next.devices))); until < next.at {
 			return
 		}
 	}
@@ -225,6 +234,9 @@ func (a *account) run(t *apiv1.Attempt, loaded, counted, stopped int64) {
 
 // stoppedShare returns for how many milliseconds replica groups of an attempt were stopped, divided by their number.
 func stoppedShare(job *apiv1.Job, t *apiv1.Attempt, end int64) int64 {
+	if len(job.GetSpec().GetRoles()) > 0 {
+		return stoppedShareOfRoles(job.Spec, t, end)
+	}
 	size := max(1, job.GetSpec().GetRecovery().GetGroupSize())
 	total, isCounted := int64(t.GetMembership().GetStoppedGroupsMs()), map[uint32]bool{}
 	for _, c := range t.GetMembership().GetChanges() {
@@ -239,7 +251,7 @@ func stoppedShare(job *apiv1.Job, t *apiv1.Attempt, end int64) int64 {
 // requeue counts milliseconds that were handed to a part as waiting instead, and returns them.
 func (a *account) requeue(ms int64, p part, devices uint64) int64 {
 	*p(&a.split) -= uint64(ms)
-	*p(&a.devices) -= uint64(ms) * devices
+	*p(&a.devices) -= min(*p(&a.devices), uint64(ms)*devices) // The attempt may have had fewer at the time.
 	a.split.QueuedMs += uint64(ms)
 	if devices > 0 {
 		a.shortenSpan(ms, p)

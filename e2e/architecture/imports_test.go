@@ -112,7 +112,7 @@ var rules = []rule{
 	{"sched/simulate", []string{"proto", "fsm", "sched", "checkpoint", "ops/pool/lifecycle"}},
 	{"sched", []string{"sched", "proto/wiring", "proto/constraint", "proto/fabric", "proto/notation", "proto/textfmt"}},
 	{"checkpoint/store", []string{"proto/muster/api", "proto/frameworks", "proto/indexes", "proto/notation", "proto/suspension", "checkpoint", "ops/host"}},
-	{"checkpoint", []string{"proto/muster/api", "proto/indexes", "proto/notation", "proto/policy", "proto/suspension", "checkpoint"}},
+	{"checkpoint", []string{"proto/muster/api", "proto/indexes", "proto/jobroles", "proto/notation", "proto/policy", "proto/suspension", "checkpoint"}},
 	{"rpc/server/internal/core", []string{"proto", "fsm", "rpc", "ops/telemetry/jobtrace", "ops/host/wake"}},
 	{"rpc/server/internal/desired", []string{"proto", "fsm", "checkpoint"}},
 	{"rpc/server", []string{"proto", "rpc", "fsm", "checkpoint", "ops/archive", "ops/host", "ops/pki", "ops/telemetry", "ops/version"}},

@@ -63,8 +63,8 @@ func describeAction(attempt *apiv1.Attempt) string {
 	return ActionTaken(attempt.Action) + ": " + d.ActionMessage
 }
 
-// GroupFailure says why the step of a replica group failed, and what followed; empty if it has no diagnosis.
-func GroupFailure(step *apiv1.Step) string {
+// GroupFailure says why the step of a replica or replica group failed, and what followed; empty if it has no diagnosis.
+func GroupFailure(spec *apiv1.JobSpec, step *apiv1.Step) string {
 	d := step.Diagnosis
 	if d.GetAction() == apiv1.RecoveryAction_RECOVERY_ACTION_UNSPECIFIED || d.Failure == apiv1.FailureClass_FAILURE_CLASS_PREEMPTION {
 		return ""
@@ -73,7 +73,7 @@ func GroupFailure(step *apiv1.Step) string {
 	if d.Action == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE {
 		outcome = "it restarts"
 	}
-	return fmt.Sprintf("group %d, %s: %s; %s: %s", step.Spec.GetGroup().GetIndex(), className(d.Failure), d.CauseMessage, outcome, d.ActionMessage)
+	return fmt.Sprintf("%s, %s: %s; %s: %s", StepOwner(spec, step), className(d.Failure), d.CauseMessage, outcome, d.ActionMessage)
 }
 
 // Spares says how many of its spare nodes a running attempt has; empty if the job asks for none.

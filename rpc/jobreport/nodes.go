@@ -30,7 +30,7 @@ func isRestartedOnRequest(attempt *apiv1.Attempt) bool {
 	return attempt.Restart != nil && attempt.Failure == apiv1.FailureClass_FAILURE_CLASS_REQUEUED
 }
 
-// NodeChange says why a node left a running attempt, and what followed.
+// NodeChange says why a node left or joined a running attempt, and what followed.
 func NodeChange(c *apiv1.NodeChange) string {
 	switch {
 	case c.Slot == nil && c.Cause == apiv1.NodeChange_CAUSE_FAILED:
@@ -42,7 +42,11 @@ func NodeChange(c *apiv1.NodeChange) string {
 	case c.RestartTime == nil:
 		return c.Message + "; replaced by " + c.Replacement
 	}
-	return fmt.Sprintf("%s; replaced by %s, and its group restarted after %v", c.Message, c.Replacement, RestartedAfter(c.FaultTime, c.Time, c.RestartTime))
+	unit := "group"
+	if c.Component != nil {
+		unit = "replica"
+	}
+	return fmt.Sprintf("%s; replaced by %s, and its %s restarted after %v", c.Message, c.Replacement, unit, RestartedAfter(c.FaultTime, c.Time, c.RestartTime))
 }
 
 // Warnings returns what is wrong with an attempt, or was when it ended.

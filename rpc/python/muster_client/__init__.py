@@ -1,9 +1,10 @@
 """A client of Muster's API for pipelines, and a heartbeat for trainings. It needs only the standard library."""
 
 from ._client import Client
-from ._errors import JobBlocked, JobFailed, MusterError, NotFound, PermissionDenied, TooLarge, Unavailable
+from ._errors import JobBlocked, JobFailed, MusterError, NotFound, PermissionDenied, RoleFailed, TooLarge, Unavailable
 from ._heartbeat import heartbeat
 from ._records import JSON, Checkpoint, Evaluation, Job, JobId, Outcome
+from ._roles import Replica, Role
 from ._runs import Attempt, Finding, ProtectionCheck, Sample
 
 __all__ = [
@@ -22,6 +23,9 @@ __all__ = [
     "Outcome",
     "PermissionDenied",
     "ProtectionCheck",
+    "Replica",
+    "Role",
+    "RoleFailed",
     "Sample",
     "TooLarge",
     "Unavailable",

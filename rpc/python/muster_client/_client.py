@@ -14,13 +14,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Literal
 
-from ._errors import MusterError, NotFound, check_items, check_json, check_type, check_values, error_for
+from ._errors import MusterError, NotFound, RoleFailed, check_items, check_json, check_type, check_values, error_for
 from ._records import JSON, Checkpoint, Job, JobId, Message, Outcome, read_checkpoint, read_job, read_outcome
+from ._roles import JobRoles, Role
 from ._runs import Attempt, ProtectionCheck, read_attempt, read_protection, write_policy_change
-from ._transport import Failover, Transport, logger, new_request_id
+from ._transport import POLL_S, Failover, Transport, logger, new_request_id
 
-# How long one call waits at the controller: well below the transport's timeout.
-POLL_S = 10
 NONE = type(None)
 
 
@@ -291,6 +290,49 @@ class Client:
         The names are those of a policy file, as in `responses={"nan-loss": "warn"}, limits={"standstill": 1200}`. Times are in seconds.
         """
         self._update(job_id, {"requestId": new_request_id(), "policy": write_policy_change(observe, responses, limits)})
+
+    def roles(self, job: int | None = None) -> list[Role]:
+        """Returns the roles of a job with their replicas. Here and in the other calls on roles, `job` defaults to the enclosing job."""
+        return JobRoles(self._transport, job).read_all()
+
+    def addresses(self, role: str, job: int | None = None, wait: bool = False) -> list[str]:
+        """Returns HOST:PORT of each ready replica, which may be none. With `wait`, it first waits as `wait_ready` does."""
+        return (self.wait_ready(role, job) if wait else JobRoles(self._transport, job).read(role)).addresses
+
+    def wait_ready(self, role: str, job: int | None = None, *, timeout_s: float | None = None) -> Role:
+        """Returns when a role is ready. It raises RoleFailed if that cannot happen any more.
+
+        It raises TimeoutError after `timeout_s`, or by default when the job has run for the role's ready timeout.
+        """
+        check_type("timeout_s", timeout_s, int, float, NONE)
+        return JobRoles(self._transport, job).wait(role, lambda now: now.is_ready, timeout_s)
+
+    def scale(self, role: str, replicas: int, job: int | None = None, *, wait: bool = True, timeout_s: float | None = None) -> Role:
+        """Changes the number of replicas of a running service, and waits until all are ready. After a TimeoutError the request stands."""
+        check_type("replicas", replicas, int)
+        if replicas < 1:
+            raise ValueError("replicas must be at least 1")
+        roles = self._change_role(role, job, {"replicas": replicas}, timeout_s)
+        return roles.wait(role, lambda now: not wait or (not now.is_changing and len(now.addresses) >= now.wanted), timeout_s)
+
+    def update_role(self, role: str, args: Sequence[str] = (), job: int | None = None, *, wait: bool = True, timeout_s: float = math.inf) -> Role:
+        """Replaces the replicas of a running service one by one, with the program in `args` or with the same one.
+
+        It raises RoleFailed if the cluster gives the update up, after which the replicas return to the old program.
+        """
+        check_items("args", args, str)
+        roles = self._change_role(role, job, {"args": list(args)}, timeout_s)
+        result = roles.wait(role, lambda now: not wait or bool(now.update_message) or (now.is_ready and not now.is_changing), timeout_s)
+        if result.update_message:
+            raise RoleFailed("failed_precondition", f"the update of the role {role} has failed: {result.update_message}")
+        return result
+
+    def _change_role(self, role: str, job: int | None, change: Mapping[str, JSON], timeout_s: float | None) -> JobRoles:
+        check_type("timeout_s", timeout_s, int, float, NONE)
+        roles = JobRoles(self._transport, job)
+        roles.bind_to_attempt(role)
+        self._update(roles.job, {"requestId": new_request_id(), "role": {"name": role, **change}})
+        return roles
 
     def _update(self, job_id: int, change: Mapping[str, JSON]) -> None:
         check_type("job_id", job_id, int)

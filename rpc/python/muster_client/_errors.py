@@ -16,7 +16,7 @@ class MusterError(Exception):
 
 
 class NotFound(MusterError):
-    """The job does not exist, or is hidden from this user."""
+    """The job or role does not exist, or is hidden from this user."""
 
 
 class PermissionDenied(MusterError):
@@ -39,8 +39,12 @@ class JobFailed(MusterError):
     """The job has ended in another state than COMPLETED."""
 
 
+class RoleFailed(MusterError):
+    """A role cannot become ready any more, or its update was given up."""
+
+
 _CODES: Mapping[type[MusterError], Sequence[str]] = {
-    NotFound: ("not_found", "JOB_UNKNOWN"),
+    NotFound: ("not_found", "JOB_UNKNOWN", "ROLE_UNKNOWN"),
     PermissionDenied: ("permission_denied", "unauthenticated", "PERMISSION_DENIED", "NOT_OWNER", "NOT_ALLOWED"),
     TooLarge: ("TOO_LARGE",),
     Unavailable: ("unavailable", "deadline_exceeded", "resource_exhausted"),

@@ -19,6 +19,8 @@ logger = logging.getLogger("muster_client")
 
 # A controller that is silent for this long is taken to hang. Calls that wait ask for less.
 SILENCE_TIMEOUT_S = 30
+# How long one call waits at the controller.
+POLL_S = 10
 MAX_PAUSE_S = 5
 RETRY_CODES = ("unavailable", "deadline_exceeded", "resource_exhausted")
 # A message of a stream has flags and a length in front.

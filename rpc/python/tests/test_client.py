@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from unittest import mock
 
-from muster_client import Client, JobBlocked, JobFailed, JobId, MusterError, NotFound, TooLarge
+from muster_client import Client, JobBlocked, JobFailed, JobId, MusterError, NotFound, RoleFailed, TooLarge
 
 DIRECTORY = os.environ["TEST_DIRECTORY"]
 CREDENTIALS = Path(DIRECTORY, "credentials.json")
@@ -82,6 +82,20 @@ class ClientTest(unittest.TestCase):
         self.client.drill(job_id)
         self.wait_until(lambda: self.client.protection(job_id)["resume"].answer == "yes")
         self.client.cancel(job_id)
+
+    def test_a_service_is_found_by_name_until_it_ends(self) -> None:
+        job_id = self.submit("service", "#SBATCH --job-name=web --service\nexec sleep 600")
+        (address,) = self.client.addresses("web", job_id, wait=True)
+        (role,) = self.client.roles(job_id)
+        self.assertEqual((role.is_ready, role.replicas[0].state, role.addresses), (True, "ready", [address]))
+        with self.assertRaisesRegex(NotFound, "its roles are web"):
+            self.client.wait_ready("wbe", job_id)
+        with self.assertRaisesRegex(MusterError, "the job's script"):
+            self.client.scale("web", 2, job_id)
+        self.client.cancel(job_id)
+        self.client.wait(job_id, PATIENCE_S)
+        with self.assertRaisesRegex(RoleFailed, "the job has ended"):
+            self.client.wait_ready("web", job_id)
 
     def test_a_wrong_policy_or_evaluation_is_refused_with_its_cause(self) -> None:
         with self.assertRaisesRegex(MusterError, "policy:1.*nan-los"):

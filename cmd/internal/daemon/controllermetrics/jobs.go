@@ -9,12 +9,16 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm"
+	"github.com/muster-hpc/muster/fsm/rolestate"
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// maxReportedJobs bounds the jobs with series of their own. Each has up to 23, and these dominate the time and size of a scrape.
+// maxReportedJobs bounds the jobs with series of their own. Each has up to 23 besides its roles', and these dominate the time and size of a scrape.
 const maxReportedJobs = 250
+
+// maxReportedRoles bounds the roles of one job that have series, which are three for each.
+const maxReportedRoles = 8
 
 var (
 	omittedJobs    = metrics.Family{Name: "muster_unreported_running_jobs", Help: "Running jobs beyond the limit on per-job series."}
@@ -34,6 +38,10 @@ var (
 	jobVacantSlots  = metrics.Family{Name: metrics.JobPrefix + "vacant_slots", Help: "Nodes for which the job's replica groups wait."}
 	jobStraggler    = metrics.Family{Name: metrics.JobPrefix + "straggler_excess_ratio", Help: "By how much the job's slowest node computes longer than its median node."}
 	jobGPUsIdle     = metrics.Family{Name: metrics.JobPrefix + "gpus_idle_seconds", Help: "For how long all GPUs of a flagged job have been idle."}
+
+	roleReady    = metrics.Family{Name: metrics.JobPrefix + "role_ready_replicas", Help: "Ready replicas of a role."}
+	roleWanted   = metrics.Family{Name: metrics.JobPrefix + "role_wanted_replicas", Help: "Replicas that a role should have."}
+	roleRestarts = metrics.Family{Name: metrics.JobPrefix + "role_restarts", Help: "Restarts of a role's replicas in the present attempt."}
 
 	checkpointAge      = metrics.Family{Name: metrics.JobPrefix + "checkpoint_age_seconds", Help: "Age of the checkpoint that the job would resume from."}
 	checkpointStep     = metrics.Family{Name: metrics.JobPrefix + "checkpoint_step", Help: "Training step of that checkpoint."}
@@ -59,6 +67,7 @@ func collectRunningJobs(batch *metrics.Batch, view *fsm.View, running []runningJ
 		id := attribute.String("job_id", strconv.FormatUint(uint64(job.Id), 10))
 		reportJob(batch, id, job, goodput)
 		reportNodeChanges(batch, id, job, view.Attempt(job.Id, job.Status.Attempt), goodput)
+		reportRoles(batch, id, view, job)
 		reportCheckpoints(batch, id, checkpoint.Candidates(ledger, job.Spec.Checkpoint), goodput)
 	}
 	for _, phase := range phasesOf(sum.DeviceSeconds) {
@@ -85,7 +94,7 @@ func reportJob(batch *metrics.Batch, id attribute.KeyValue, job *apiv1.Job, good
 
 // reportNodeChanges gives a job only the series that apply to it.
 func reportNodeChanges(batch *metrics.Batch, id attribute.KeyValue, job *apiv1.Job, a *apiv1.Attempt, goodput *apiv1.JobGoodput) {
-	if job.Spec.Recovery.GetGroupSize() > 0 {
+	if job.Spec.Recovery.GetGroupSize() > 0 || len(job.Spec.Roles) > 0 {
 		batch.Gauge(jobReplacements, float64(goodput.Replacements), id)
 		batch.Gauge(jobVacantSlots, float64(len(a.GetMembership().GetVacant())), id)
 	}
@@ -97,6 +106,16 @@ func reportNodeChanges(batch *metrics.Batch, id attribute.KeyValue, job *apiv1.J
 	}
 	if since := job.Status.Observations.GetGpusIdleSince(); since != nil {
 		batch.Gauge(jobGPUsIdle, max(0, batch.Now.Sub(since.AsTime()).Seconds()), id)
+	}
+}
+
+func reportRoles(batch *metrics.Batch, id attribute.KeyValue, view *fsm.View, job *apiv1.Job) {
+	roles := slices.DeleteFunc(rolestate.Describe(view, job), func(role *apiv1.RoleStatus) bool { return len(role.Replicas) == 0 })
+	for _, role := range roles[:min(len(roles), maxReportedRoles)] {
+		name := attribute.String("role", role.Name)
+		batch.Gauge(roleReady, float64(role.Ready), id, name)
+		batch.Gauge(roleWanted, float64(role.Wanted), id, name)
+		batch.Gauge(roleRestarts, float64(role.Restarts), id, name)
 	}
 }
 

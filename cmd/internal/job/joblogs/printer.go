@@ -46,6 +46,10 @@ type Printer struct {
 	Rank *uint32
 	// Label puts the task's rank before each line.
 	Label bool
+	// Prefix is put before each line.
+	Prefix string
+	// Tail limits each stream to so many of the lines that it already has; nil means all. It is cleared by its first use.
+	Tail *uint32
 	// Truncates says that each attempt begins the output files anew.
 	Truncates bool
 	// Stdout and Stderr get the tasks' streams. Stderr also gets notes.
@@ -118,7 +122,7 @@ func (p *Printer) Follow(ctx context.Context, attempt uint32) error {
 		streams[0].request.WaitS = longPollS
 	}
 	hasSeveralTasks := streams[0].request.Rank != streams[len(streams)-1].request.Rank
-	if p.Label || !hasSeveralTasks {
+	if p.Label || p.Prefix != "" || !hasSeveralTasks {
 		return p.followStreams(ctx, streams)
 	}
 	p.lines = wholelines.New(p.Stdout, p.Stderr, p.put)
@@ -214,9 +218,15 @@ func (p *Printer) findStreams(ctx context.Context, attempt uint32) ([]*stream, e
 			}
 			seen[file] = true
 			request.MaxBytes, request.Offset = 0, p.printed[piece.Path]
+			if p.Tail != nil && *p.Tail == 0 {
+				request.Offset = piece.Size
+			} else if p.Tail != nil {
+				request.Offset, request.TailLines = 0, *p.Tail
+			}
 			streams = append(streams, &stream{request: request, path: piece.Path})
 		}
 	}
+	p.Tail = nil
 	return streams, nil
 }
 
@@ -229,11 +239,11 @@ func (p *Printer) printPiece(ctx context.Context, s *stream) (*apiv1.ReadLogResp
 	if err != nil {
 		return nil, err
 	}
-	if piece.Offset > s.request.Offset {
+	if piece.Offset > s.request.Offset && s.request.TailLines == 0 {
 		fmt.Fprintf(p.Stderr, "muster: task %d: %d bytes of output are missing: the spool keeps only the tail of output that was already read\n",
 			s.request.Rank, piece.Offset-s.request.Offset)
 	}
-	s.request.Offset, s.ended = piece.GetNextOffset(), piece.GetEnd()
+	s.request.Offset, s.request.TailLines, s.ended = piece.GetNextOffset(), 0, piece.GetEnd()
 	p.Skip(s.path, s.request.Offset)
 	return piece, p.write(s, piece.Data, s.ended)
 }
@@ -243,7 +253,9 @@ func (p *Printer) write(s *stream, data []byte, isLast bool) error {
 	from := wholelines.Source{Rank: s.request.Rank, IsStderr: s.request.Stderr}
 	switch {
 	case p.Label:
-		p.put(from, s.label(data, isLast))
+		p.put(from, s.label(fmt.Sprintf("%s%d: ", p.Prefix, s.request.Rank), data, isLast))
+	case p.Prefix != "":
+		p.put(from, s.label(p.Prefix, data, isLast))
 	case p.lines != nil:
 		p.lines.Write(from, data)
 		if isLast {
@@ -268,7 +280,7 @@ func (p *Printer) put(from wholelines.Source, data []byte) {
 	}
 }
 
-func (s *stream) label(data []byte, isLast bool) []byte {
+func (s *stream) label(prefix string, data []byte, isLast bool) []byte {
 	var labeled []byte
 	data, s.partial = append(s.partial, data...), nil
 	for line := range bytes.Lines(data) {
@@ -277,7 +289,7 @@ func (s *stream) label(data []byte, isLast bool) []byte {
 			s.partial = line
 			break
 		}
-		labeled = fmt.Appendf(labeled, "%d: %s\n", s.request.Rank, text)
+		labeled = fmt.Appendf(labeled, "%s%s\n", prefix, text)
 	}
 	return labeled
 }

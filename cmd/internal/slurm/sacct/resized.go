@@ -17,22 +17,36 @@ func splitAtResizes(last *line, attempts []*apiv1.Attempt) []*line {
 	}
 	lines := []*line{last}
 	for _, change := range slices.Backward(attempts[i].GetMembership().GetChanges()) {
-		released := change.GetReleased()
-		if released == nil {
+		released, added := change.GetReleased(), change.GetAdded()
+		if released == nil && added == nil {
 			continue
 		}
 		before, after := lines[0].withOwnStatus(), lines[0].withOwnStatus()
 		after.Job.Status.StartTime = change.Time
 		s := before.Job.Status
 		s.EndTime, s.ExitCode, s.ExitSignal, s.Suspension = change.Time, 0, 0, nil
-		s.NumNodes, s.NumCpus, s.NumGpus, s.MemoryMb = s.NumNodes+released.Nodes, s.NumCpus+released.Cpus, s.NumGpus+released.Gpus, s.MemoryMb+released.MemoryMb
-		if names, err := notation.Expand(s.NodeList + "," + change.Node); err == nil {
-			s.NodeList = notation.Fold(names)
-		}
+		s.NumNodes += released.GetNodes() - added.GetNodes()
+		s.NumCpus += released.GetCpus() - added.GetCpus()
+		s.NumGpus += released.GetGpus() - added.GetGpus()
+		s.MemoryMb += released.GetMemoryMb() - added.GetMemoryMb()
+		s.NodeList = nodesBefore(change, s.NodeList)
 		before.used, before.gpuUsage, before.isResizing = nil, nil, true
 		lines = slices.Replace(lines, 0, 1, before, after)
 	}
 	return lines
+}
+
+// nodesBefore undoes a change in a host list.
+func nodesBefore(change *apiv1.NodeChange, after string) string {
+	names, err := notation.Expand(after)
+	changed, changedErr := notation.Expand(change.Node)
+	switch {
+	case err != nil || changedErr != nil:
+		return after
+	case change.Added == nil:
+		return notation.Fold(append(names, changed...))
+	}
+	return notation.Fold(slices.DeleteFunc(names, func(name string) bool { return slices.Contains(changed, name) }))
 }
 
 // withOwnStatus returns a copy whose job may be changed.

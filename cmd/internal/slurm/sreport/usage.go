@@ -170,15 +170,19 @@ func (u *usage) measureJob(ctx context.Context, cluster session.Cluster, row *re
 			used.add(perNode, seconds*float64(len(alike.GetNodes())))
 		}
 		for _, change := range attempt.GetMembership().GetChanges() {
-			r := change.GetReleased()
-			released := newAmounts(float64(r.GetCpus()), float64(r.GetMemoryMb()), float64(r.GetNodes()), float64(r.GetGpus()))
-			used.add(released, u.overlap(attempt.GetStartTime(), change.GetTime()))
+			before := u.overlap(attempt.GetStartTime(), change.GetTime())
+			used.add(amountsOfNodes(change.GetReleased()), before)
+			used.add(amountsOfNodes(change.GetAdded()), -before)
 		}
 	}
 	if status.GetNumCpus() > 0 { // Only the last placement has a price. Earlier ones pay the same for each CPU.
 		used[billing] *= float64(row.Billing()) / float64(status.GetNumCpus())
 	}
 	return used, nil
+}
+
+func amountsOfNodes(r *apiv1.ReleasedResources) amounts {
+	return newAmounts(float64(r.GetCpus()), float64(r.GetMemoryMb()), float64(r.GetNodes()), float64(r.GetGpus()))
 }
 
 // overlap returns the seconds of an allocation that lie in the period. Without an end it still runs.

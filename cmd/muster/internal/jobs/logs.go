@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -29,11 +30,12 @@ import (
 
 // logRequest is what to read.
 type logRequest struct {
-	word               string // the job or step as the user named it
-	job, step, attempt uint32
-	stepGiven          bool
-	rank               int64 // -1: all
-	label, follow      bool
+	word                string // the job or step as the user named it
+	job, step, attempt  uint32
+	stepGiven           bool
+	role                string
+	rank, replica, tail int64 // -1: all
+	label, follow       bool
 }
 
 // LogsCommand is `muster logs`.
@@ -45,12 +47,21 @@ func LogsCommand(a *cli.App) *cobra.Command {
 stderr to stderr. Without STEP, print the batch script's output, or the command's for other jobs. The output comes through a controller.
 If a task's node is gone, another node reads its output file.
 
---follow streams output until the job ends, across restarts. The output is printed as it is, also with --json.`,
-		Example: "  muster logs --follow 17\n  muster logs --rank 3 17.0",
+--follow streams output until the job ends, across restarts. The output is printed as it is, also with --json.
+
+--role prints the output of a role instead. If the role can have several replicas, each line begins with ROLE.REPLICA.`,
+		Example: "  muster logs --follow 17\n  muster logs --rank 3 17.0\n  muster logs --role rollout --replica 2 --tail 20 --follow 17",
 		Args:    cli.ExactlyOne("a job"),
 		RunE: func(c *cobra.Command, args []string) error {
-			if r.rank < -1 || r.rank >= notation.MaxIndexes {
+			switch {
+			case r.rank < -1 || r.rank >= notation.MaxIndexes:
 				return cli.Usagef("--rank %d: use a rank from 0 to %d", r.rank, notation.MaxIndexes-1)
+			case r.tail < -1 || r.replica < -1:
+				return cli.Usagef("--tail and --replica take a number from 0")
+			case r.replica >= 0 && r.role == "":
+				return cli.Usagef("--replica needs --role")
+			case r.role != "" && strings.Contains(args[0], "."):
+				return cli.Usagef("--role chooses the steps: name the job without .STEP")
 			}
 			var err error
 			if strings.Contains(args[0], ".") {
@@ -70,6 +81,9 @@ If a task's node is gone, another node reads its output file.
 	c.Flags().BoolVarP(&r.follow, "follow", "f", false, "stream new output until the job ends")
 	c.Flags().BoolVarP(&r.label, "label", "l", false, "prefix each line with the task's rank (with --follow)")
 	c.Flags().Int64Var(&r.rank, "rank", -1, "only this `rank`")
+	c.Flags().StringVar(&r.role, "role", "", "print the output of the role with this `name`")
+	c.Flags().Int64Var(&r.replica, "replica", -1, "only the replica of the role with this `id`")
+	c.Flags().Int64Var(&r.tail, "tail", -1, "begin with the last `N` lines of each task's output, of at most 1 MiB")
 	c.Flags().Uint32Var(&r.attempt, "attempt", 0, "only this `attempt` (default: the latest); with --follow, also all later attempts. An output file that attempts share is printed whole")
 	return c
 }
@@ -86,13 +100,21 @@ func printLogs(ctx context.Context, a *cli.App, c *client.Client, r logRequest) 
 	}
 	jobselect.WarnOfArray(a, r.word, job)
 	if !r.stepGiven && job.Spec.Kind == apiv1.JobKind_JOB_KIND_BATCH {
-		r.step = record.BatchStep
+		if r.step = record.BatchStep; r.rank > 0 && r.role == "" {
+			return refuseRankOfScript(r, answer)
+		}
 	}
 	printer := &joblogs.Printer{
 		Logs: c.Logs(), Job: r.job, Step: r.step, Label: r.label && r.follow, Truncates: job.Spec.OpenTruncate, Stdout: a.Out, Stderr: a.ErrOut,
 	}
 	if r.rank >= 0 {
 		printer.Rank = new(uint32(r.rank))
+	}
+	if isAllNew := r.follow && job.Status.State == apiv1.JobState_JOB_STATE_PENDING && job.Status.Attempt == 0; r.tail >= 0 && !isAllNew {
+		printer.Tail = new(uint32(min(r.tail, math.MaxUint32)))
+	}
+	if r.role != "" {
+		return (&roleLogs{logRequest: r, jobs: c.Jobs(), template: *printer}).print(ctx, answer)
 	}
 	if !r.follow {
 		return printOnce(ctx, a, c, r, printer)
@@ -169,8 +191,8 @@ func isDecided(job *apiv1.Job, attempt uint32) bool {
 
 // followAttempt prints the output of one attempt until its step has ended.
 func followAttempt(ctx context.Context, a *cli.App, c *client.Client, r logRequest, job *apiv1.Job, printer *joblogs.Printer) error {
-	// Within the cluster, the tasks of a running step stream from their nodes: that does not load the controllers.
-	if !c.IsRemote() && r.step != record.BatchStep && !describe.HasEnded(job) {
+	// Within the cluster, the tasks of a running step stream from their nodes: that does not load the controllers. A node's stream has no tail.
+	if !c.IsRemote() && r.tail < 0 && r.step != record.BatchStep && !describe.HasEnded(job) {
 		return followOnNodes(ctx, a, c, r)
 	}
 	err := printer.Follow(ctx, r.attempt)

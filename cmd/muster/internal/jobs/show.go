@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	"github.com/muster-hpc/muster/cmd/muster/internal/nodes"
+	"github.com/muster-hpc/muster/cmd/muster/internal/roles"
 	"github.com/muster-hpc/muster/proto/containerspec"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -122,6 +123,10 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 		f.Add("Advice", "%s", advice)
 	}
 	f.Write(a.Out)
+	hasRoles := len(answer.Job.Spec.Roles) > 0
+	if hasRoles {
+		roles.AppendRoles(ctx, a, c, id)
+	}
 	if len(answer.Shares) > 0 {
 		t := cli.Table{Header: []string{"NODE", "TASKS", "CPUS", "GPUS", "MEMORY"}, Right: map[int]bool{1: true}}
 		for _, s := range answer.Shares {
@@ -152,7 +157,11 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 		t := cli.Table{Header: []string{"STEP", "ATTEMPT", "NAME", "STATE", "TASKS", "NODES", "TIME", "SKEW", "END"},
 			Right: map[int]bool{1: true, 4: true, 6: true, 7: true}, Paint: cli.PaintStates(3)}
 		for _, s := range answer.Steps {
-			t.Add(describe.StepName(s), strconv.Itoa(int(s.Attempt)), s.Spec.GetName(), describe.StepState(s), strconv.Itoa(int(s.NumTasks)), s.NodeList,
+			name := s.Spec.GetName()
+			if owner := jobreport.StepOwner(answer.Job.Spec, s); hasRoles && owner != "" {
+				name += " (" + owner + ")"
+			}
+			t.Add(describe.StepName(s), strconv.Itoa(int(s.Attempt)), name, describe.StepState(s), strconv.Itoa(int(s.NumTasks)), s.NodeList,
 				jobreport.StepTime(s, answer.Attempts, now, describe.Duration), startSkew(s), jobreport.StepEnd(s))
 		}
 		fmt.Fprintln(a.Out)
@@ -181,7 +190,7 @@ func describeFindings(job *apiv1.GetJobResponse) string {
 	return fmt.Sprintf("%s; see muster policy show %d", strings.Join(names, ", "), job.Job.Id)
 }
 
-// writeNodeChanges lists the nodes that have left running attempts.
+// writeNodeChanges lists the nodes that have left or joined running attempts.
 func writeNodeChanges(a *cli.App, attempts []*apiv1.Attempt) {
 	t, isEmpty := cli.Table{Header: []string{"ATTEMPT", "TIME", "NODE CHANGE"}, Right: map[int]bool{0: true}}, true
 	for _, at := range attempts {

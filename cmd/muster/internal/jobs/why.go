@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	"github.com/muster-hpc/muster/cmd/muster/internal/roles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -25,7 +26,7 @@ func WhyCommand(a *cli.App) *cobra.Command {
 		Use: "why JOB", Short: "Explain why a job is pending, when it should start, and what would start it sooner",
 		Long: `Explain why a job is pending: what each group of eligible nodes lacks, which jobs must finish there, and the expected
 start time. Then list changes that would start the job sooner. Each change is tested separately against the current schedule.
-For a running batch job, say whether it would start again after a restart.`,
+For a running batch job, say whether it would start again after a restart. For a job with roles, say why each is not ready.`,
 		RunE: jobselect.OnJob(a, func(ctx context.Context, api *client.Client, job uint32) error {
 			answer, err := api.Plan().ExplainJob(ctx, &apiv1.ExplainJobRequest{JobId: job})
 			if err != nil {
@@ -35,6 +36,7 @@ For a running batch job, say whether it would start again after a restart.`,
 				return a.PrintJSON(answer)
 			}
 			writeWhy(a.Out, job, answer, time.Now())
+			roles.AppendRoles(ctx, a, api, job)
 			return nil
 		}),
 	}

@@ -1,6 +1,7 @@
 package reports
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
@@ -23,7 +24,7 @@ func GoodputCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "goodput [flags] [JOB…]", Short: "Show how much job time was productive and how much was lost to failures",
 		Long: `Break down a job's time into useful training, time lost to failures and overhead, and suggest improvements.
-Inside a job, JOB defaults to the current job.
+Inside a job, JOB defaults to the current job. For one job with roles, also show the usage of each role.
 
 With --cluster or a filter such as --account, print totals in GPU-hours (CPU-hours for jobs without GPUs) over all
 matching jobs that the controllers still hold.`,
@@ -52,7 +53,10 @@ matching jobs that the controllers still hold.`,
 				if a.JSON {
 					return a.PrintJSON(answer)
 				}
-				return printGoodput(a, answer, filter.JobIds)
+				if err := printGoodput(a, answer, filter.JobIds); err != nil || len(answer.Jobs) != 1 || len(filter.JobIds) != 1 {
+					return err
+				}
+				return printRoleUsage(c.Context(), a, api, answer.Jobs[0].JobId)
 			})
 		},
 	}
@@ -111,6 +115,21 @@ func printJobGoodput(a *cli.App, g *apiv1.JobGoodput) {
 	for _, advice := range g.Advice {
 		fmt.Fprintf(a.Out, "\n%s\n", advice)
 	}
+}
+
+// printRoleUsage prints nothing for a job without roles.
+func printRoleUsage(ctx context.Context, a *cli.App, api *client.Client, job uint32) error {
+	answer, err := api.Jobs().GetJob(ctx, &apiv1.GetJobRequest{JobId: job})
+	if err != nil || len(answer.Job.Spec.Roles) == 0 {
+		return err
+	}
+	t := cli.Table{Header: []string{"ROLE", "NODE HOURS", "CPU HOURS", "GPU HOURS"}, Right: map[int]bool{1: true, 2: true, 3: true}}
+	for _, u := range jobreport.UsageByRole(answer.Job.Spec, answer.Attempts, time.Now()) {
+		t.Add(strings.Join(u.Names, ", "), fmt.Sprintf("%.2f", u.NodeHours), fmt.Sprintf("%.2f", u.CPUHours), fmt.Sprintf("%.2f", u.GPUHours))
+	}
+	fmt.Fprintln(a.Out)
+	t.Write(a.Out, a.Colour)
+	return nil
 }
 
 func addRecoveries(f *cli.Fields, g *apiv1.JobGoodput) {

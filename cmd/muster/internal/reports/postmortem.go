@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -160,8 +161,10 @@ type failure struct {
 	Evidence     []string `json:"evidence,omitempty"`
 	BlamedNodes  []string `json:"blamedNodes,omitempty"`
 	ActionReason string   `json:"actionReason,omitempty"`
-	// GroupFailures are the diagnoses of its replica groups.
+	// GroupFailures are the diagnoses of its replicas or replica groups.
 	GroupFailures []string `json:"groupFailures,omitempty"`
+	// Roles has the restarts of each role's replicas, and its failed update.
+	Roles []string `json:"roles,omitempty"`
 	// Hang is what the nodes showed when it, or one of its replica groups, last hung.
 	Hang *hang `json:"hang,omitempty"`
 	// FirstError is the error in its output that best explains its end.
@@ -189,7 +192,7 @@ func (q *inquest) attempts(only uint32) ([]*failure, error) {
 	for i, at := range q.detail.Attempts {
 		isEventful := jobreport.Failed(at) || len(at.Membership.GetChanges()) > 0 || at.Observations.GetGpusIdleSince() != nil ||
 			len(q.groupFailures(at)) > 0 || q.job.Status.Intervention.GetAttempt() == at.Number || at.Restart != nil || q.outlivedFailedStep(at) ||
-			len(at.Warnings) > 0 || at.LackedCheckpoint || at.Watch.GetWarningMessage() != ""
+			len(at.Warnings) > 0 || at.LackedCheckpoint || at.Watch.GetWarningMessage() != "" || len(jobreport.RoleRestarts(q.job.Spec, at)) > 0
 		if at.Number == only || (only == 0 && isEventful) {
 			found = append(found, q.examine(i))
 		}
@@ -211,7 +214,7 @@ func (q *inquest) examine(i int) *failure {
 		Attempt: at.Number, Class: recovery.Class(at.Failure), Sentence: at.EndSentence, Failed: instant(at.FaultTime), Ended: instant(at.EndTime),
 		Node: at.FaultNode, Task: q.firstTask(at), Action: recovery.Action(at.Action), actionTaken: jobreport.Decision(at),
 		Warnings: jobreport.Warnings(at), outcome: jobreport.Outcome(at),
-		GroupFailures: q.groupFailures(at), detectedAfter: jobreport.DetectedAfter(at),
+		GroupFailures: q.groupFailures(at), Roles: jobreport.RoleRestarts(q.job.Spec, at), detectedAfter: jobreport.DetectedAfter(at),
 		Evidence: jobreport.Evidence(at.Diagnosis), BlamedNodes: slices.Clone(at.Diagnosis.GetBlamedNodes()), ActionReason: at.Diagnosis.GetActionMessage(),
 	}
 	f.Evidence = append(f.Evidence, jobreport.OtherFailedNodes(at)...)
@@ -242,7 +245,9 @@ func (q *inquest) examine(i int) *failure {
 		from += fmt.Sprintf(", on %d nodes instead of %d", size, len(at.Placement.GetEpochs()))
 	}
 	hasRestarted := slices.ContainsFunc(q.detail.Attempts[i+1:], func(later *apiv1.Attempt) bool { return later.StartTime != nil })
-	if q.isRestricted && !hasRestarted {
+	if jobroles.HasOnlyServices(q.job.Spec) { // It has neither a checkpoint nor work to repeat.
+		from = "with new replicas"
+	} else if q.isRestricted && !hasRestarted {
 		from = "from its latest checkpoint, if it has one (" + notShown + ")"
 		f.Hidden = []string{"lostSteps", "lostSeconds"}
 	} else if at.Failure != apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
@@ -260,7 +265,7 @@ func (q *inquest) examine(i int) *failure {
 
 func (q *inquest) groupFailures(at *apiv1.Attempt) (lines []string) {
 	for _, step := range q.detail.Steps {
-		if text := jobreport.GroupFailure(step); step.Attempt == at.Number && text != "" {
+		if text := jobreport.GroupFailure(q.job.Spec, step); step.Attempt == at.Number && text != "" {
 			lines = append(lines, describe.Timestamp(step.EndTime)+": "+text)
 		}
 	}
@@ -287,7 +292,10 @@ func describeResume(resume *apiv1.ResumePoint) string {
 
 // firstTask is the task that ended with an error before all others of the attempt; nil if none did by itself.
 func (q *inquest) firstTask(at *apiv1.Attempt) *deadTask {
-	isOutlived := func(step *apiv1.Step) bool { return jobreport.IsOutlivedError(step, at) }
+	isOutlived := func(step *apiv1.Step) bool {
+		hasServiceRestarted := jobroles.IsServiceStep(q.job.Spec, step.Spec) && step.Diagnosis.GetAction() == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE
+		return jobreport.IsOutlivedError(step, at) || hasServiceRestarted && jobreport.Failed(at)
+	}
 	step := jobreport.FirstFailedStep(slices.DeleteFunc(slices.Clone(q.detail.Steps), isOutlived), at.Number)
 	if step == nil {
 		return nil
@@ -350,8 +358,15 @@ func (f *failure) print(a *cli.App, q *inquest) {
 	if !slices.Equal(f.BlamedNodes, []string{f.Node}) {
 		p.Add("  Blamed nodes", "%s", notation.Fold(f.BlamedNodes))
 	}
+	for _, role := range f.Roles {
+		p.Add("  Role", "%s", role)
+	}
+	label := "  Group failure"
+	if len(q.job.Spec.GetRoles()) > 0 {
+		label = "  Replica failure"
+	}
 	for _, group := range f.GroupFailures {
-		p.Add("  Group failure", "%s", notation.Printable(group))
+		p.Add(label, "%s", notation.Printable(group))
 	}
 	for _, finding := range f.Findings {
 		p.Add("  Node condition", "%s", finding)

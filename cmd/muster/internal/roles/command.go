@@ -68,7 +68,7 @@ func (r *command) list() *cobra.Command {
 				case r.JSON || len(answer.Roles) == 0:
 					return r.Report(answer, "Job %d has no roles; declare one with --service or --ready\n", j.id)
 				}
-				WriteRoles(r.App, answer.Roles)
+				writeRoles(r.App, answer.Roles)
 				writeReplicas(r.App, j.id, answer.Roles)
 				return nil
 			})

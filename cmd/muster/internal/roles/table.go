@@ -2,44 +2,32 @@ package roles
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/rpc/client"
+	"github.com/muster-hpc/muster/rpc/jobreport"
 )
 
-// WriteRoles prints a table with one row for each role.
-func WriteRoles(a *cli.App, roles []*apiv1.RoleStatus) {
+func writeRoles(a *cli.App, roles []*apiv1.RoleStatus) {
 	table := cli.Table{Header: []string{"ROLE", "KIND", "READY", "RESTARTS", "NOTE"}}
 	for _, role := range roles {
-		kind, ready := "work", fmt.Sprintf("%d/%d", role.Ready, role.Wanted)
-		if role.Service {
-			kind = "service"
-		}
-		note := Note(role)
-		if role.IsOver && len(role.Replicas) == 0 {
-			ready, note = "-", ""
-		}
-		table.Add(role.Name, kind, ready, fmt.Sprint(role.Restarts), note)
+		table.Add(role.Name, jobreport.RoleKind(role), jobreport.ReadyReplicas(role), fmt.Sprint(role.Restarts), jobreport.RoleNote(role))
 	}
 	table.Write(a.Out, a.Colour)
 }
 
-// Note says what a role is waiting for, or what went wrong with it; "" if nothing.
-func Note(role *apiv1.RoleStatus) string {
-	var notes []string
-	if role.Message != "" {
-		notes = append(notes, role.Message)
+// AppendRoles adds the table of roles to a report on a job, if it has any. The report does without it if the controllers are too old.
+func AppendRoles(ctx context.Context, a *cli.App, api *client.Client, job uint32) {
+	if answer, _ := api.Jobs().GetRoles(ctx, &apiv1.GetRolesRequest{JobId: job}); len(answer.GetRoles()) > 0 {
+		fmt.Fprintln(a.Out)
+		writeRoles(a, answer.Roles)
 	}
-	if role.IsChanging {
-		notes = append(notes, "replicas are being added, removed or replaced")
-	}
-	if role.UpdateMessage != "" {
-		notes = append(notes, "the last update has failed: "+role.UpdateMessage)
-	}
-	return strings.Join(notes, "; ")
 }
 
 func writeReplicas(a *cli.App, job uint32, roles []*apiv1.RoleStatus) {
@@ -51,7 +39,7 @@ func writeReplicas(a *cli.App, job uint32, roles []*apiv1.RoleStatus) {
 		for _, replica := range role.Replicas {
 			step := "-"
 			if replica.StepId != nil {
-				step = fmt.Sprintf("%d.%d", job, *replica.StepId)
+				step = describe.StepName(&apiv1.Step{JobId: job, Id: *replica.StepId})
 			}
 			table.Add(role.Name, fmt.Sprint(replica.Id), strings.TrimPrefix(replica.State.String(), "REPLICA_STATE_"),
 				cmp.Or(replica.NodeList, "-"), cmp.Or(replica.Address, "-"), step, fmt.Sprint(replica.Restarts), replica.Message)

@@ -53,7 +53,7 @@ func (v *view) attempts() g.Node {
 	return ui.Section("Attempts", h.ID("attempts"), ui.Table(heads, rows[:open]), earlier)
 }
 
-// nodeChanges lists the nodes that have left running attempts, newest first.
+// nodeChanges lists the nodes that have left or joined running attempts, newest first.
 func (v *view) nodeChanges() g.Node {
 	var rows []g.Node
 	for _, attempt := range slices.Backward(v.Attempts) {

@@ -37,7 +37,7 @@ func showJob(r *page.Request) (page.Response, error) {
 	}
 	v := loadView(r, job)
 	title := strings.TrimSpace("Job " + job.name + " " + job.Job.Spec.Name)
-	body := g.Group{ui.Heading(title, v.stateBadge(), v.buttons()), v.arrayNotice(), v.banner(), v.warnings(), v.tiles(), v.waiting()}
+	body := g.Group{ui.Heading(title, v.stateBadge(), v.buttons()), v.arrayNotice(), v.banner(), v.warnings(), v.tiles(), v.waiting(), v.roles()}
 	if len(job.Attempts) > 0 {
 		body = append(body, v.timeline(), v.progress(), v.attempts(), v.nodeChanges(), v.deeds(), v.evaluations(), v.protection())
 		body = append(body, ui.Columns(v.goodputSplit(), v.gpus()), v.output())
