@@ -12,6 +12,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/ops/console/internal/ui"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -162,7 +163,7 @@ func outcomeBadge(attempt *apiv1.Attempt) g.Node {
 }
 
 func (v *view) workLost(first, last int) string {
-	if v.Attempts[last].Failure == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
+	if v.Attempts[last].Failure == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED || jobroles.HasOnlyServices(v.Job.Spec) {
 		return ui.None
 	}
 	if v.ledgerErr != nil && !v.hasRestartedAfter(v.Attempts[last]) {
