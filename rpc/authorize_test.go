@@ -69,6 +69,7 @@ func TestAuthorisationMatrix(t *testing.T) {
 		"/muster.api.v1.JobService/UpdateJob": people, "/muster.api.v1.JobService/CreateStep": people,
 		"/muster.api.v1.JobService/GetJob": everybody, "/muster.api.v1.JobService/ListJobs": everybody,
 		"/muster.api.v1.JobService/WatchJobs": everybody, "/muster.api.v1.JobService/GetStep": everybody,
+		"/muster.api.v1.JobService/GetRoles":       everybody,
 		"/muster.api.v1.JobService/PublishOutputs": people, "/muster.api.v1.JobService/GetOutputs": people,
 		"/muster.api.v1.AccountService/ListAccounts": everybody, "/muster.api.v1.AccountService/ChangeAccounts": people,
 		"/muster.api.v1.AccountService/ListShares": everybody, "/muster.api.v1.AccountService/ListPriorities": everybody,

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -24,6 +25,8 @@ func checkEvaluation(options *apiv1.EvaluationOptions) *apiv1.ErrorDetail {
 		return invalid("the evaluation job must be a batch job; give it a script")
 	case job.Evaluation != nil:
 		return invalid("the evaluation job cannot have evaluations of its own; remove its --evaluate")
+	case jobroles.HasOnlyServices(job):
+		return invalid("the evaluation job is a service, so it would never end; remove its --service, or add a role that does the work")
 	case job.Array != "":
 		return invalid("the evaluation job cannot be an array; let its script run sbatch --wait --array")
 	case job.Checkpoint.GetFromJobId() != 0 || slices.ContainsFunc(job.Dependencies, namesJob):

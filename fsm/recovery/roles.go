@@ -11,7 +11,7 @@ import (
 
 // FillRoles gives a job with roles its defaults. The specification must belong to the caller. No job has roles below level.JobRoles.
 func FillRoles(spec *apiv1.JobSpec) {
-	if len(spec.Roles) == 0 {
+	if len(spec.Roles) == 0 || len(spec.Roles) > jobroles.MaxRoles { // checkRoles refuses so many.
 		return
 	}
 	spec.Requeue = spec.Requeue || policy.Applies(spec) && !spec.Recovery.IsPartitionDefault
@@ -25,13 +25,15 @@ func FillRoles(spec *apiv1.JobSpec) {
 			spec.AutomaticRecovery = true
 		}
 	}
-	if jobroles.HasOnlyServices(spec) {
-		fillServices(spec)
-	}
+	FillServices(spec)
 }
 
-// fillServices makes a job restart after its program's failures, without being judged as a training.
-func fillServices(spec *apiv1.JobSpec) {
+// FillServices makes a job of services alone restart after its program's failures, without being judged as a training. The recovery
+// options must belong to the caller.
+func FillServices(spec *apiv1.JobSpec) {
+	if !jobroles.HasOnlyServices(spec) {
+		return
+	}
 	if r := spec.Recovery; r != nil {
 		r.AutoResume, r.Policy, r.Hang, r.IsPartitionDefault = nil, nil, nil, false
 	}

@@ -114,6 +114,7 @@ var requestsAbout = map[protoreflect.Name][]string{
 	"CreateStep":       {`{"jobId":JOB,"spec":{"args":["true"],"workDir":"/"}}`},
 	"PublishOutputs":   {`{"jobId":JOB,"json":"e30="}`},
 	"GetOutputs":       {`{"jobId":JOB,"arrayIndex":1}`},
+	"GetRoles":         {`{"jobId":JOB,"name":"none"}`},
 	"CommitCheckpoint": {`{"checkpoint":{"jobId":JOB,"path":"/c"}}`},
 	"UpdateCheckpoint": {`{"jobId":JOB,"path":"/c","pin":true}`},
 	"PlanDrain":        {`{"nodes":"n1"}`},
@@ -121,8 +122,9 @@ var requestsAbout = map[protoreflect.Name][]string{
 	"SearchJobs":       {`{"filter":{"arrayJobId":JOB}}`, `{"filter":{"nameContains":"top"}}`, `{"filter":{"node":"n1"}}`, `{"historyBefore":JOB}`},
 	"WatchJobs":        {`{"after":{"incarnation":2,"index":3}}`},
 	"TryJob":           {`{"spec":{"name":"x","kind":"JOB_KIND_RUN","args":["true"],"workDir":"/"}}`},
-	"UpdateJob":        {`{"jobIds":[JOB],"hold":true}`, `{"jobIds":[JOB],"top":true}`, `{"elements":[{"jobId":JOB,"indexes":"1"}],"hold":true}`},
-	"CancelJobs":       {`{"filter":{"elements":[{"jobId":JOB,"indexes":"1"}]}}`, `{"filter":{"jobIds":[JOB],"names":["topsecret"]}}`},
+	"UpdateJob": {`{"jobIds":[JOB],"hold":true}`, `{"jobIds":[JOB],"top":true}`, `{"jobIds":[JOB],"role":{"name":"none"}}`,
+		`{"elements":[{"jobId":JOB,"indexes":"1"}],"hold":true}`},
+	"CancelJobs": {`{"filter":{"elements":[{"jobId":JOB,"indexes":"1"}]}}`, `{"filter":{"jobIds":[JOB],"names":["topsecret"]}}`},
 }
 
 var jobPlaceholder = regexp.MustCompile(`\bJOB\b`)

@@ -82,6 +82,9 @@ func (v vault) startMarkedJob() uint32 {
 	spec.Resources.Ntasks = 2
 	spec.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{"/out"}, ResumeArgs: []string{argumentMark}}
 	spec.Evaluation = &apiv1.EvaluationOptions{Job: specOf(markedBlobs[2])}
+	spec.Resources.NodesMin = 1
+	spec.Roles = []*apiv1.JobRole{{Probe: &apiv1.Probe{Kind: &apiv1.Probe_Command{Command: "check --key=" + argumentMark}}}}
+	spec.Evaluation.Job.Roles = []*apiv1.JobRole{{Probe: &apiv1.Probe{Kind: &apiv1.Probe_HttpPath{HttpPath: "/health?key=" + argumentMark}}}}
 	submitted := v.apply(zelda, &logv1.Command{Op: &logv1.Command_SubmitJobs{SubmitJobs: &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{spec}, Blobs: contents}}})
 	job := submitted.Submitted[0].JobId
 	if job == 0 {

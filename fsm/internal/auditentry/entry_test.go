@@ -22,6 +22,10 @@ func TestSecretsAreLeftOut(t *testing.T) {
 		"import_ca_key":     &apiv1.ImportCaKeyRequest{KeyPem: []byte(secret)},
 		"change_backups":    &apiv1.BackupDestination{S3Endpoint: "https://ann:" + secret + "@example.org/b?signature=" + secret},
 		"future_jobs":       &apiv1.JobSubmission{Script: []byte(secret), Environment: []byte(secret), Spec: &apiv1.JobSpec{Args: []string{secret}}},
+		"update_jobs":       &apiv1.UpdateJobRequest{Change: &apiv1.UpdateJobRequest_Role{Role: &apiv1.RoleChange{Args: []string{secret}}}},
+		"future_roles": &apiv1.JobRole{
+			Args: []string{secret}, NextArgs: []string{secret}, Probe: &apiv1.Probe{Kind: &apiv1.Probe_Command{Command: secret}},
+		},
 	} {
 		entry := fmt.Sprint(Of(action, request))
 		if strings.Contains(entry, secret) || strings.Contains(entry, strings.Trim(fmt.Sprint([]byte(secret)), "[]")) {

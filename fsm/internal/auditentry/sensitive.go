@@ -20,6 +20,9 @@ func isSensitive(field protoreflect.FieldDescriptor) bool {
 	if field.Kind() != protoreflect.StringKind {
 		return false
 	}
+	if field.Parent().FullName() == "muster.api.v1.Probe" {
+		return true
+	}
 	return slices.ContainsFunc(strings.Split(string(field.Name()), "_"), func(word string) bool { return slices.Contains(sensitiveWords, word) })
 }
 

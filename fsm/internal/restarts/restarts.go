@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/ledger"
+	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/suspension"
@@ -72,6 +73,7 @@ func Changed(spec *apiv1.JobSpec, requests ...*apiv1.RestartRequest) *apiv1.JobS
 		}
 		if r.GetRecovery() != nil {
 			spec.Recovery = proto.CloneOf(r.Recovery)
+			recovery.FillServices(spec)
 			diagnosis.FillAutoResume(spec, nil)
 		}
 	}

@@ -102,18 +102,11 @@ func (m *Manager) changeRole(r *rolestate.Role, edit func(*apiv1.JobRole)) {
 // followScale makes the job ask for the replicas that a scaled role has got, so that a restart of the job keeps them. Those that it
 // still waits for are left out, because they may never fit.
 func (m *Manager) followScale(r *rolestate.Role) {
-	before, nodes := uint32(jobroles.CountNodes(r.Spec, r.JobRole)), uint32(min(r.Wanted(), len(r.State.Replicas))*r.Size())
-	if r.State.Wanted == 0 || nodes == before {
+	replicas := min(r.Wanted(), len(r.State.Replicas))
+	if r.State.Wanted == 0 || replicas == 0 || replicas == jobroles.CountWanted(r.Spec, r.JobRole) {
 		return
 	}
 	m.ChangeSpec(m.State.Job(r.Attempt.JobId), func(spec *apiv1.JobSpec, _ *apiv1.JobStatus) {
-		spec.Resources = proto.CloneOf(spec.Resources)
-		if spec.Resources == nil {
-			spec.Resources = &apiv1.ResourceRequest{}
-		}
-		request := jobroles.Request(spec, r.JobRole)
-		request.NodesMin, request.NodesMax = nodes, nodes
-		request.Ntasks, request.GpusTotal = request.Ntasks/before*nodes, request.GpusTotal/before*nodes
+		jobroles.ApplyChange(spec, &apiv1.RoleChange{Name: r.Name, Replicas: uint32(replicas)})
 	})
-	m.changeRole(r, func(role *apiv1.JobRole) { role.GroupSize = uint32(r.Size()) }) // On one node, it would become the script.
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/reservations"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/indexes"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -131,6 +132,8 @@ func (c JobChange) After() *apiv1.JobSpec {
 			return nil
 		}
 		spec = restarts.Changed(spec, c.View.Attempt(c.Job.Id, c.Job.Status.Attempt).GetRestart().GetPending(), change.Restart)
+	case *apiv1.UpdateJobRequest_Role:
+		jobroles.ApplyChange(spec, change.Role)
 	case *apiv1.UpdateJobRequest_ArrayThrottle:
 		spec.ArrayThrottle = change.ArrayThrottle
 	}

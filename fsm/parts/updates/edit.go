@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/notify"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
@@ -34,6 +35,10 @@ func (m *Manager) editJob(job *apiv1.Job, edit *apiv1.JobEdit) *apiv1.ErrorDetai
 	if refusal := cmp.Or(admission.CheckFields(edited), notify.CheckMail(edited)); refusal != nil {
 		refusal.Subject = txn.JobSubject(job.Id)
 		return refusal
+	}
+	restartsAlone := func(role *apiv1.JobRole) bool { return role.Service || role.RestartScope > jobroles.ScopeJob }
+	if job.Spec.Requeue && !edited.Requeue && slices.ContainsFunc(edited.Roles, restartsAlone) {
+		return txn.Refuse("SPEC_INVALID", txn.JobSubject(job.Id), "job %d has roles that restart; cancel it, or submit it with --no-requeue", job.Id)
 	}
 	hasRuleToRestart := slices.ContainsFunc(edited.Recovery.GetRules(), restartsJob) || diagnosis.RestartsOnExit(edited)
 	if job.Spec.Requeue && !edited.Requeue && hasRuleToRestart {
@@ -133,6 +138,8 @@ func (m *Manager) changePolicy(job *apiv1.Job, change *apiv1.PolicyChange) *apiv
 		return txn.Refuse("PERMISSION_DENIED", subject, "only the owner %s can change the policy of job %d", job.Owner.User, job.Id)
 	case err != nil:
 		return txn.Refuse("RECOVERY_INVALID", subject, "%v", err)
+	case jobroles.HasOnlyServices(job.Spec):
+		return txn.Refuse("RECOVERY_INVALID", subject, "job %d is a service, and a policy is for a training; use muster restart --on-failure", job.Id)
 	case !policy.Applies(job.Spec):
 		return txn.Refuse("RECOVERY_INVALID", subject, "job %d has no policy; run: muster restart %d --auto-resume", job.Id, job.Id)
 	case beginsToAct && !(job.Spec.Requeue && job.Spec.AutomaticRecovery): // Tasks learn at their start whether they self-fence.

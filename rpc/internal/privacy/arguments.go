@@ -19,7 +19,8 @@ func HasArguments(spec *apiv1.JobSpec) bool {
 		return false
 	}
 	return len(programOfJob(spec)) < len(spec.Args) || commandWithoutArguments(spec) != spec.CommandLine ||
-		hasRankArguments(spec.TaskOptions) || len(spec.Checkpoint.GetResumeArgs()) > 0 || HasArguments(spec.Evaluation.GetJob())
+		hasRankArguments(spec.TaskOptions) || len(spec.Checkpoint.GetResumeArgs()) > 0 || slices.ContainsFunc(spec.Roles, roleHasArguments) ||
+		HasArguments(spec.Evaluation.GetJob())
 }
 
 // Job returns a job without its arguments, unless the caller may read the job's data.
@@ -32,6 +33,9 @@ func Job(view *fsm.View, caller *apiv1.Principal, job *apiv1.Job) *apiv1.Job {
 	for spec := shown.Spec; spec != nil; spec = spec.Evaluation.GetJob() {
 		spec.Args, spec.CommandLine = programOfJob(spec), commandWithoutArguments(spec)
 		removeRankArguments(spec.TaskOptions)
+		for _, role := range spec.Roles {
+			removeRoleArguments(role)
+		}
 		if spec.Checkpoint != nil {
 			spec.Checkpoint.ResumeArgs = nil
 		}
@@ -62,6 +66,21 @@ func commandWithoutArguments(spec *apiv1.JobSpec) string {
 		return script
 	}
 	return firstWord
+}
+
+func roleHasArguments(role *apiv1.JobRole) bool {
+	return role.Probe.GetCommand() != "" || len(role.Args)+len(role.NextArgs) > 0 || strings.Contains(role.Probe.GetHttpPath(), "?")
+}
+
+// removeRoleArguments changes a role in place. Its probe keeps its kind, and a path loses its query.
+func removeRoleArguments(role *apiv1.JobRole) {
+	role.Args, role.NextArgs = nil, nil
+	switch probe := role.Probe.GetKind().(type) {
+	case *apiv1.Probe_Command:
+		probe.Command = ""
+	case *apiv1.Probe_HttpPath:
+		probe.HttpPath, _, _ = strings.Cut(probe.HttpPath, "?")
+	}
 }
 
 func stepHasArguments(step *apiv1.Step) bool {

@@ -182,7 +182,7 @@ func (c *coordinator) compareScript(ctx context.Context, old, spec *apiv1.JobSpe
 func fixedOptions(s *apiv1.JobSpec) *apiv1.JobSpec {
 	return &apiv1.JobSpec{
 		Name: s.Name, WorkDir: s.WorkDir, StdinPath: s.StdinPath, StdoutPath: s.StdoutPath, StderrPath: s.StderrPath,
-		OpenTruncate: s.OpenTruncate, WarnSignal: s.WarnSignal, NoKill: s.NoKill, Requeue: s.Requeue,
+		OpenTruncate: s.OpenTruncate, WarnSignal: s.WarnSignal, NoKill: s.NoKill, Requeue: s.Requeue, Roles: s.Roles,
 		TaskOptions: &apiv1.TaskOptions{Container: s.TaskOptions.GetContainer()},
 		Recovery:    &apiv1.RecoveryPolicy{GroupSize: s.Recovery.GetGroupSize(), Elastic: s.Recovery.GetElastic()},
 		Evaluation: &apiv1.EvaluationOptions{

@@ -119,7 +119,7 @@ func (c *coordinator) scriptOptions(spec *apiv1.JobSpec) []string {
 
 // defaultNodeCount gives a script without a number of nodes the allocation less the spares, as far as its tasks and GPUs reach.
 func defaultNodeCount(asked *option.Set, spec *apiv1.JobSpec, allocated uint32) []string {
-	if outer.CountNodes(asked, spec.Resources) > 0 {
+	if outer.CountNodes(asked, spec.Resources) > 0 || len(spec.Roles) > 0 { // More nodes would be more replicas.
 		return nil
 	}
 	nodes := min(allocated, cmp.Or(spec.Resources.GpusTotal, allocated))

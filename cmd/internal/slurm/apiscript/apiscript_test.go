@@ -125,3 +125,17 @@ func TestOnlyLinesBeforeTheFirstCommandAreDirectives(t *testing.T) {
 		}
 	}
 }
+
+func TestAScriptDeclaresRolesUnlessTheRequestDoes(t *testing.T) {
+	const directives = "-N1\nhetjob\n-J serve -N2 --service\n--min-groups=2"
+	if job, err := applyTo(t, directives, ""); err != nil || len(job.Spec.Roles) != 2 || job.Spec.Roles[1].MinGroups != 2 {
+		t.Errorf("%v, %v", job.Spec.Roles, err)
+	}
+	job, err := applyTo(t, directives, `roles {name: "a"} roles {name: "b" component: 1}`)
+	if err != nil || len(job.Spec.Roles) != 2 || job.Spec.Roles[1].Service {
+		t.Errorf("%v, %v", job.Spec.Roles, err)
+	}
+	if _, err := applyTo(t, directives+" -N1", ""); err == nil || !strings.HasPrefix(err.Error(), `script: line 5: role "serve": --min-groups=2`) {
+		t.Error(err)
+	}
+}

@@ -95,6 +95,9 @@ func exampleOf(c Command, r *row) (word string, prerequisites []string) {
 		}
 		return "--" + r.name + "=" + text, prerequisites
 	}
+	if isRoleOption(r) && r.name != "service" {
+		prerequisites = []string{"--service", "--ready=tcp", "--nodes=2"}
+	}
 	if r.name == "elastic" {
 		prerequisites = []string{"--nodes=2-4", "--on-failure=hardware:in-place"}
 	}
@@ -123,6 +126,10 @@ func exampleOf(c Command, r *row) (word string, prerequisites []string) {
 		return "--" + r.name + "=" + cmp.Or(r.example, "2"), prerequisites
 	}
 	return "--" + r.name, prerequisites
+}
+
+func isRoleOption(r *row) bool {
+	return slices.ContainsFunc(roleRows(), func(other row) bool { return other.name == r.name })
 }
 
 func changesSpec(r *row) bool {
@@ -222,7 +229,9 @@ func TestMusterSubmitHasTheJobOptionsOfSbatch(t *testing.T) {
 			continue
 		}
 		word, words := exampleOf(Sbatch, r)
-		if r.name != "nodes" {
+		if isRoleOption(r) {
+			words = append(words, "--nodes=2") // Replicas need a fixed number.
+		} else if r.name != "nodes" {
 			words = append(words, "--nodes=2-4") // with a range, sbatch derives no further numbers
 		}
 		if r.name != "ntasks" {

@@ -225,18 +225,11 @@ func (r *restart) changeOptions(ctx context.Context, api *client.Client, id uint
 // changedDirectives returns the options that a new script sets anew and a restart can change, and the names of the other differences.
 // An option that both scripts have stays as it is, because sbatch's command line may have overridden it.
 func changedDirectives(table *option.Table, name string, oldScript, newScript []byte) (changed *option.Set, ignored []string, err error) {
-	parse := func(script []byte) (*option.Set, error) {
-		asked, err := directive.Parse(name, script, false)
-		if err != nil {
-			return nil, err
-		}
-		set, _, err := table.Parse(asked.Words)
-		return set, err
-	}
-	if changed, err = parse(newScript); err != nil {
+	changed, more, err := parseComponents(table, name, newScript)
+	if err != nil {
 		return nil, nil, fmt.Errorf("the #SBATCH lines of %s: %w", name, err)
 	}
-	old, err := parse(oldScript)
+	old, oldMore, err := parseComponents(table, name, oldScript)
 	if err != nil { // It was submitted without reading them.
 		old = &option.Set{}
 	}
@@ -250,7 +243,33 @@ func changedDirectives(table *option.Table, name string, oldScript, newScript []
 			changed.Drop(option)
 		}
 	}
+	if !slices.EqualFunc(more, oldMore, hasSameFixedOptions) {
+		ignored = append(ignored, "the components after the first")
+	}
 	return changed, ignored, nil
+}
+
+// parseComponents returns the options of a script's first component and of the whole job, and those of further components.
+func parseComponents(table *option.Table, name string, script []byte) (first *option.Set, more []*option.Set, err error) {
+	asked, err := directive.Parse(name, script, false)
+	if err != nil {
+		return nil, nil, err
+	}
+	var sets []*option.Set
+	for _, words := range append([][]string{asked.Words}, asked.More...) {
+		set, _, err := table.Parse(words)
+		if err != nil {
+			return nil, nil, err
+		}
+		sets = append(sets, set)
+	}
+	return submit.Sbatch.GatherJobOptions(sets[0], sets[1:]), sets[1:], nil
+}
+
+func hasSameFixedOptions(a, b *option.Set) bool {
+	return !slices.ContainsFunc(a.Over(b).Names(), func(name string) bool {
+		return !isChangeable(name) && !slices.Equal(a.All(name), b.All(name))
+	})
 }
 
 func (r *restart) describeResult(ctx context.Context, api *client.Client, before *apiv1.GetJobResponse, spec *apiv1.JobSpec,
