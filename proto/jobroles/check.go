@@ -150,14 +150,14 @@ func checkTimes(role *apiv1.JobRole) *Problem {
 }
 
 func checkShared(spec *apiv1.JobSpec, role *apiv1.JobRole) *Problem {
-	s := role.Shared
+	s, host := role.Shared, Request(spec, role)
+	mostNodes := cmp.Or(host.GetNodesMin(), host.GetNtasks(), 1)
 	switch {
 	case s == nil:
 	case int(role.Component) >= max(1, len(spec.Resources.GetComponents())):
 		return problem("", "it shares the nodes of component %d, which does not exist; omit shared", role.Component)
-	case s.Nodes == 0 || s.Nodes > max(1, Request(spec, role).GetNodesMin()):
-		return problem("", "it shares %d nodes of a component that has %d; give it a component of its own", s.Nodes,
-			max(1, Request(spec, role).GetNodesMin()))
+	case s.Nodes == 0 || s.Nodes > mostNodes:
+		return problem("", "it shares %d nodes of a component that has %d; give it a component of its own", s.Nodes, mostNodes)
 	case max(s.TasksPerNode, s.CpusPerTask) > maxSharedCount:
 		return problem("", "it can have at most %d tasks on a node, and as many CPUs for each", maxSharedCount)
 	}
@@ -202,6 +202,7 @@ func checkScope(spec *apiv1.JobSpec, role *apiv1.JobRole) *Problem {
 	case role.RestartScope > ScopeJob && !spec.Requeue:
 		return problem("restart-scope", "--restart-scope restarts it, but --no-requeue forbids that; omit one of them")
 	case Scope(spec, role) == ScopeJob || !spec.Requeue:
+	case role.Service && role.Shared != nil: // The request is its host's.
 	case len(r.GetNodeList()) > 0 || r.GetContiguous():
 		return problem("restart-scope", "a replica that restarts alone must accept any other node; omit --nodelist and --contiguous, "+
 			"or use --restart-scope=job")

@@ -134,7 +134,8 @@ func isRoleOption(r *row) bool {
 
 func changesSpec(r *row) bool {
 	isAliasOfSetter := r.aliasOf != "" && r.aliasOf != "bell" && r.aliasOf != "clusters"
-	return r.unsupported == "" && r.advice == "" && (r.set != nil || r.extension && r.name != "no-replace" || isAliasOfSetter)
+	isReadBySrun := r.name == "no-replace" || r.name == "role"
+	return r.unsupported == "" && r.advice == "" && (r.set != nil || r.extension && !isReadBySrun || isAliasOfSetter)
 }
 
 // commandSources are where each command reads the options that are not part of the specification.
