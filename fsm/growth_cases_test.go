@@ -31,6 +31,7 @@ var growthCases = []growthCase{
 	{name: "aftercorr", size: 400, run: waitByElement},
 	{name: "nodes", size: 150, run: changeManyNodes},
 	{name: "wide job", size: 200, run: runAWideJob},
+	{name: "replicas", size: 100, run: changeAWideService},
 	{name: "catalogue", size: 100, run: fillTheCatalogue},
 	{name: "small changes", size: 300, run: changeLittleOfMuch, isConstant: true},
 }
