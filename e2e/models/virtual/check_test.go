@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/node/reconcile"
 	"github.com/muster-hpc/muster/node/workorder"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -156,6 +157,11 @@ func (s *sim) observe(index uint64, v *fsm.View) {
 		case fsm.ChangeNode:
 			s.observeNode(v, v.Node(c.Node))
 			s.checkInService(v.Node(c.Node))
+		}
+	}
+	if s.roles != nil {
+		for _, j := range s.roles.all {
+			j.checkLookups()
 		}
 	}
 	if index%checkEvery == 0 {
@@ -371,7 +377,11 @@ func (s *sim) executed(p *supervisor) {
 		}
 	}
 	s.checkDevices(p)
-	s.checkSlot(p)
+	if jobroles.IsReplica(p.step.want.Step.Spec) {
+		s.startCopy(p)
+	} else {
+		s.checkSlot(p)
+	}
 	s.live[p.job] = append(s.live[p.job], p)
 	if p.fence.Attempt > s.lastRun[p.job] {
 		s.lastRun[p.job] = p.fence.Attempt

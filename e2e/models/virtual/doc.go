@@ -20,6 +20,7 @@
 // On other days jobs have replica groups and local checkpoints, change their size and report nodes (membership_test.go).
 // On yet others trainings diverge in silence, and retention must keep their newest sound checkpoint (G9, divergence_test.go).
 // On days with repair rules, jobs fail wherever they run, and no node may leave service for that (G10, failing_test.go).
+// On days with roles, only the declared scope of a failure restarts, and services keep serving while they change (roles_test.go).
 // When the day is over the faults stop; then every job must end, with the exit code that its model process had, and nothing
 // may be left on any node.
 //

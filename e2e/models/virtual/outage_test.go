@@ -317,7 +317,7 @@ func (s *sim) checkBlame(a *apiv1.Attempt) {
 	switch {
 	case !troubled && strings.Contains(a.EndSentence, "reported that nothing is left"):
 		s.fail("G2: attempt %d of job %d was ended by a sound node's report about another fence: %s", a.Number, a.JobId, a.EndSentence)
-	case !s.everFaulty || (away && !troubled):
+	case (!s.everFaulty && s.roles == nil) || (away && !troubled):
 		s.fail("outage: attempt %d of job %d was ended by an agent outage alone: %s", a.Number, a.JobId, a.EndSentence)
 	}
 }

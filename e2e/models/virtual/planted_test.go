@@ -97,6 +97,24 @@ func TestPlantedBugsOfRollbacksAreNoticed(t *testing.T) {
 	}
 }
 
+func TestPlantedBugsOfRolesAreNoticed(t *testing.T) {
+	for comment, violation := range map[string]string{
+		"planted-wide-restart": "scope:", "planted-probe-restarts": "scope:", "planted-stale-address": "lookup:", "planted-no-extra": "availability:",
+		"planted-no-grace": "grace:", "planted-keep-bad": "program:", "planted-no-release": "convergence:",
+	} {
+		t.Run(comment, func(t *testing.T) {
+			t.Parallel()
+			var err error
+			for seed := uint64(1); seed <= plantedSeeds && err == nil; seed++ {
+				err = roleDay(seed, bugs{comment: comment}).run()
+			}
+			if err == nil || !strings.HasPrefix(err.Error(), violation) {
+				t.Errorf("%d days noticed %v", plantedSeeds, err)
+			}
+		})
+	}
+}
+
 func TestPlantedBugsOfRetentionAreNoticed(t *testing.T) {
 	for _, comment := range []string{"planted-prune-sound", "planted-stale-loss"} {
 		if err := divergenceDay(1, bugs{comment: comment}).run(); err == nil || !strings.Contains(err.Error(), "G9") {

@@ -116,6 +116,9 @@ func (p *supervisor) terminate(grace time.Duration) {
 	if p.ending {
 		return
 	}
+	if roles := p.m.s.roles; roles != nil {
+		roles.checkStop(p)
+	}
 	p.ending = true
 	p.m.s.after(p.m.s.between(0, grace), func() {
 		if p.running() {

@@ -64,6 +64,8 @@ type sim struct {
 	poisoned    bool
 	// members is nil except on a membershipDay.
 	members *memberships
+	// roles is nil except on a roleDay.
+	roles *rolesOfDay
 	// steers is nil except on days with restarts on request.
 	steers *steering
 	// suspicions and repairRules are nil except on a dayWithRepairs.
@@ -496,7 +498,7 @@ func (s *sim) checkEnd(j *apiv1.Job, a *apiv1.Attempt) error {
 	if !fsm.Ended(j.Status.State) {
 		return fmt.Errorf("it has not ended")
 	}
-	if a == nil {
+	if a == nil || len(j.Spec.Roles) > 0 { // A service can end an attempt whose script still runs.
 		return nil
 	}
 	if s.execFailed[attemptKey{j.Id, a.Number}] && j.Status.State == apiv1.JobState_JOB_STATE_COMPLETED && j.Spec.Kind == apiv1.JobKind_JOB_KIND_RUN {

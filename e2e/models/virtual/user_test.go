@@ -156,6 +156,9 @@ func (u *user) live() {
 
 func (u *user) operate() {
 	s := u.s
+	if s.roles != nil {
+		return
+	}
 	if s.steers != nil && len(u.mine) > 0 && s.chance(4000) {
 		u.steer()
 		return
@@ -254,6 +257,9 @@ func (u *user) recover(spec *apiv1.JobSpec, p *plan) {
 // script is a batch script: it creates steps while it runs.
 func (s *sim) script(p *supervisor, took time.Duration) {
 	s.runGroups(p)
+	if s.roles != nil {
+		s.runRoles(p)
+	}
 	for range s.planOf(p).steps {
 		s.after(s.between(0, took/2), func() {
 			if !p.works() {

@@ -144,6 +144,16 @@ var switches = []replacement{
 		`OLD if name := step.Spec.GetName(); len(name) > 19 && name[:19] == "planted-early-group" { return false }`},
 	{"fsm/parts/progress/local_resume.go", "last.Number && !wasResumedFrom", `OLD && v.Job(last.JobId).Spec.Comment != "planted-any-local-set"`},
 
+	// Likewise, each property of roles is broken.
+	{"fsm/rolestate/plan.go", "hasFailed && p.ScopeOf(replica) == jobroles.ScopeRole", `OLD || hasFailed && p.Spec.Comment == "planted-wide-restart"`},
+	{"fsm/rolestate/plan.go", "(p.RestartUnreadyS == 0", `OLD && p.Spec.Comment != "planted-probe-restarts"`},
+	{"fsm/rolestate/plan.go", `replica.Address != "" && !Runs(step)`, `OLD && p.Spec.Comment != "planted-stale-address"`},
+	{"fsm/rolestate/role.go", "&& Runs(r.StepOf(replica))", `OLD || replica.Address != "" && r.Spec.Comment == "planted-stale-address"`},
+	{"fsm/rolestate/rollout.go", "return spare >= 0", `OLD || p.Spec.Comment == "planted-no-extra"`},
+	{"fsm/rolestate/plan.go", `if replica.Address == ""`, `OLD || p.Spec.Comment == "planted-no-grace"`},
+	{"fsm/parts/services/review.go", `if plan.State.UpdateMessage == ""`, `OLD || r.Spec.Comment == "planted-keep-bad"`},
+	{"fsm/rolestate/plan.go", "case !replica.IsLeaving", `OLD || p.Spec.Comment == "planted-no-release"`},
+
 	// Likewise, a job resumes from a shared or a local checkpoint that a rollback has abandoned (G4).
 	{"fsm/parts/attempts/restart.go", "if requested.FromStep != nil", `OLD && job.Spec.Comment != "planted-no-rollback"`},
 	{"fsm/parts/progress/local_resume.go", "a.Restart.FromStep != nil", `OLD && v.Job(a.JobId).Spec.Comment != "planted-local-undoes-rollback"`},
