@@ -20,8 +20,7 @@ import (
 
 // shareNodes moves the services of a batch job onto the nodes of its first role, as far as they fit there.
 func (s *Service) shareNodes(view *fsm.View, spec *apiv1.JobSpec, owner *apiv1.Principal) {
-	hasComponentPerRole := len(spec.Roles) > 1 && len(spec.Roles) == len(spec.Resources.GetComponents())
-	if !hasComponentPerRole || spec.Roles[0].Service || spec.Kind != apiv1.JobKind_JOB_KIND_BATCH {
+	if !hasComponentPerRole(spec) || spec.Roles[0].Service || spec.Kind != apiv1.JobKind_JOB_KIND_BATCH {
 		return
 	}
 	if refusal, _ := admission.ValidateSpec(view, spec, owner); refusal != nil { // It also refuses roles below their feature level.
@@ -37,6 +36,16 @@ func (s *Service) shareNodes(view *fsm.View, spec *apiv1.JobSpec, owner *apiv1.P
 		alone.Resources, alone.Roles, alone.ComponentContainers = host, nil, nil
 		return s.control.CheckFit(view, alone, owner) == nil
 	})
+}
+
+// hasComponentPerRole is false for a stored specification that is submitted again with shared nodes.
+func hasComponentPerRole(spec *apiv1.JobSpec) bool {
+	for index, role := range spec.Roles {
+		if int(role.Component) != index {
+			return false
+		}
+	}
+	return len(spec.Roles) > 1 && len(spec.Roles) == len(spec.Resources.GetComponents())
 }
 
 // foldServices folds each service whose host still fits with it. defaultMB is the memory per CPU of a request that names none.
