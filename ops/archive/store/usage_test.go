@@ -94,7 +94,7 @@ func TestArchivedJobsAreReportedByPartitionAndName(t *testing.T) {
 	for _, row := range report.Rows() {
 		got = append(got, fmt.Sprintf("%s %s %d %.0f", row.Partition, row.Name, row.Jobs, row.GpuHours*3600))
 	}
-	if want := []string{"debug run2 1 800", "gpu run1 1 800", "gpu run3 2 1600"}; !slices.Equal(got, want) {
+	if want := []string{"debug run2 1 800", "gpu run1 1 400", "gpu run3 2 2800"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
+	"github.com/muster-hpc/muster/cmd/muster/internal/timeflag"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/jobreport"
@@ -40,10 +41,10 @@ A time is 12h (that long ago), 2026-03-01 or 2026-03-01T08:00 (local time), or R
 			if err != nil {
 				return err
 			}
-			if filter.EndedSince, err = cli.ParseTimeOrAge("--from", from, time.Now()); err != nil {
+			if filter.EndedSince, err = timeflag.Parse("--from", from, time.Now()); err != nil {
 				return err
 			}
-			if filter.SubmittedBefore, err = cli.ParseTimeOrAge("--to", to, time.Now()); err != nil {
+			if filter.SubmittedBefore, err = timeflag.Parse("--to", to, time.Now()); err != nil {
 				return err
 			}
 			filter.Active = !all && len(args) == 0 && len(s.States) == 0 && from == "" && to == ""

@@ -10,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
+	"github.com/muster-hpc/muster/cmd/muster/internal/timeflag"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -37,10 +38,10 @@ A time is 12h (that long ago), 2026-03-01 or 2026-03-01T08:00 (local time), or R
 			if table == nil {
 				return cli.Usagef("--by=%s: use incident, node or cause", by)
 			}
-			if request.StartTime, err = cli.ParseTimeOrAge("--from", from, time.Now()); err != nil {
+			if request.StartTime, err = timeflag.Parse("--from", from, time.Now()); err != nil {
 				return err
 			}
-			if request.EndTime, err = cli.ParseTimeOrAge("--to", to, time.Now()); err != nil {
+			if request.EndTime, err = timeflag.Parse("--to", to, time.Now()); err != nil {
 				return err
 			}
 			return a.WithClient(ctx, func(api *client.Client) error {

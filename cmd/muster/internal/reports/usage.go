@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/job/spreadsheet"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/cmd/muster/internal/timeflag"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -107,11 +108,11 @@ func (o usageOptions) request(now time.Time) (*apiv1.GetUsageReportRequest, erro
 	request := &apiv1.GetUsageReportRequest{TimeZone: now.Location().String(), Accounts: o.accounts, Users: o.users, Partitions: o.partitions}
 	request.WithSubaccounts = len(o.accounts) > 0 && !o.exactAccounts
 	var err error
-	request.StartTime, err = cli.ParseTimeOrAge("--from", cmp.Or(o.from, now.Format("2006-01")), now)
+	request.StartTime, err = timeflag.Parse("--from", cmp.Or(o.from, now.Format("2006-01")), now)
 	if err != nil {
 		return nil, err
 	}
-	request.EndTime, err = cli.ParseTimeOrAge("--to", o.to, now)
+	request.EndTime, err = timeflag.Parse("--to", o.to, now)
 	if err != nil {
 		return nil, err
 	}

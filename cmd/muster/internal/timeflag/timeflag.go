@@ -1,4 +1,4 @@
-package cli
+package timeflag
 
 import (
 	"strings"
@@ -7,10 +7,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/muster-hpc/muster/checkpoint/usage"
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 )
 
-// ParseTimeOrAge reads the value of a flag: a time in the zone of now, or an age such as 12h or 7d. It returns nil for no text.
-func ParseTimeOrAge(flag, text string, now time.Time) (*timestamppb.Timestamp, error) {
+// Parse reads the value of a flag: a time in the zone of now, or an age such as 12h or 7d. It returns nil for no text.
+func Parse(flag, text string, now time.Time) (*timestamppb.Timestamp, error) {
 	if text == "" {
 		return nil, nil
 	}
@@ -32,5 +33,5 @@ func ParseTimeOrAge(flag, text string, now time.Time) (*timestamppb.Timestamp, e
 			return timestamppb.New(t), nil
 		}
 	}
-	return nil, Usagef("%s: invalid time %q: use 2026-03, 2026-03-01 or 2026-03-01T08:00, or an age such as 12h or 7d", flag, text)
+	return nil, cli.Usagef("%s: invalid time %q: use 2026-03, 2026-03-01 or 2026-03-01T08:00, or an age such as 12h or 7d", flag, text)
 }
