@@ -60,7 +60,7 @@ func TestAMonitoredCluster(t *testing.T) {
 	s.Dev("kill", deposed)
 	p.await(t, fmt.Sprintf(`muster_recoveries_total{class="hardware", instance!=%q} == 1`, s.process(deposed).Address))
 	s.Dev("start", deposed)
-	s.Must(s.Dir, "sbatch", "--gpus=1", "--requeue", "--local-dir=1M", "--wrap", "sleep 600")
+	s.Must(s.Dir, "sbatch", "--gpus=1", "--requeue", "--local-dir=1M", "--service", "--wrap", "sleep 600")
 	s.Must(s.Dir, "sbatch", "--nodes=2", "--requeue", "--group-size=1", "--wrap", "sleep 600")
 	s.Must(s.Dir, "sbatch", "--nodes=3", "--exclusive", "--wrap", "true")
 	p.await(t, "sum(up) == 6 and count(muster_feature_level) == 1 and sum(muster_pending_jobs) == 1")
