@@ -11,12 +11,11 @@
 set -eu
 export RAY_USAGE_STATS_ENABLED=0 RAY_OPTIONS="--min-worker-port=0 --max-worker-port=0 ${RAY_OPTIONS:-}"
 
-# Only the rollout nodes offer Ray CPUs and GPUs.
+# The head shares the trainer's node, because a driver needs Ray on its host. It offers Ray no CPUs or GPUs.
 srun --role=head bash -c 'exec ray start --head --block --node-ip-address="$MASTER_ADDR" --port="$MUSTER_PORT" \
   --num-cpus=0 --num-gpus=0 --temp-dir="/tmp/ray-$SLURM_JOB_ID-$MUSTER_ATTEMPT" $RAY_OPTIONS' &
 RAY_ADDRESS=$(muster role addresses --wait head)
 export RAY_ADDRESS
 srun --role=rollout bash -c 'exec ray start --block --address="$RAY_ADDRESS" \
   --num-cpus="$SLURM_CPUS_PER_TASK" --num-gpus="${SLURM_GPUS_ON_NODE:-0}" $RAY_OPTIONS' &
-ray start --address="$RAY_ADDRESS" --num-cpus=0 --num-gpus=0 $RAY_OPTIONS
 "$@"

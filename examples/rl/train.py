@@ -8,7 +8,6 @@ import random
 import time
 import urllib.request
 from http.client import HTTPException
-from typing import Any
 
 import torch
 import torch.distributed as dist
@@ -17,7 +16,7 @@ from torch.nn.parallel import DistributedDataParallel
 ACTIONS = 4
 
 
-def ask(role: str, request: dict[str, Any]) -> Any:
+def ask(role: str, request: dict[str, object]) -> list[float]:
     """Asks any ready replica of a role, and another one if that fails."""
     while True:
         members = json.loads(pathlib.Path(os.environ["MUSTER_MEMBERS_FILE"]).read_text())
