@@ -149,9 +149,10 @@ func (r *Role) isServing(replica *apiv1.Replica) bool {
 	return replica.Address != "" && r.Attempt.State == records.AttemptRunning && Runs(r.StepOf(replica))
 }
 
+// countServing reads no step, because each plan begins by withdrawing the addresses of the steps that are ending.
 func (r *Role) countServing() (count int) {
 	for _, replica := range r.State.Replicas {
-		if r.isServing(replica) {
+		if replica.Address != "" {
 			count++
 		}
 	}
