@@ -107,9 +107,10 @@ func (j *roleJob) hang() (episode, bool) {
 		return e, false
 	}
 	c.isHung = true
-	j.s.after(e.lasts, func() { c.isHung = false })
 	if j.service().RestartUnreadyS > 0 {
 		e.mustEnd = j.scopeOf(c)
+	} else {
+		j.s.after(e.lasts, func() { c.isHung = false })
 	}
 	return e, true
 }

@@ -105,12 +105,12 @@ func TestPlantedBugsOfRolesAreNoticed(t *testing.T) {
 		t.Run(comment, func(t *testing.T) {
 			t.Parallel()
 			var err error
-			for seed := uint64(1); seed <= plantedSeeds && err == nil; seed++ {
-				err = roleDay(seed, bugs{comment: comment}).run()
+			for seed := uint64(1); seed <= plantedSeeds; seed++ { // A bug may break another property first.
+				if err = roleDay(seed, bugs{comment: comment}).run(); err != nil && strings.HasPrefix(err.Error(), violation) {
+					return
+				}
 			}
-			if err == nil || !strings.HasPrefix(err.Error(), violation) {
-				t.Errorf("%d days noticed %v", plantedSeeds, err)
-			}
+			t.Errorf("%d days did not notice it; the last ended with %v", plantedSeeds, err)
 		})
 	}
 }

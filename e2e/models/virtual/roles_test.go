@@ -57,6 +57,7 @@ func roleDay(seed uint64, b bugs) *sim {
 	s := newSim(seed, b)
 	s.roles = &rolesOfDay{jobs: map[string]*roleJob{}, judged: map[string]int{}}
 	s.dusk, s.users, s.faulty = 8*time.Hour, s.users[:1], seed%4 == 0
+	s.prepareTimeoutMs = 2 * leaseMs // As by default, a Sync that a dead leader has held is repeated before a step times out.
 	for i := range roleJobs {
 		j := s.newRoleJob(i)
 		s.roles.jobs[j.spec.Name], s.roles.all = j, append(s.roles.all, j)
