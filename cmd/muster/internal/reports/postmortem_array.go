@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
@@ -96,7 +97,7 @@ func groupFailures(records []jobselect.Record, failed []*apiv1.Attempt) []*failu
 		if at == nil {
 			continue
 		}
-		text := cmp.Or(at.FirstError.GetText(), at.EndSentence, jobreport.Outcome(at))
+		text := cmp.Or(at.FirstError.GetText(), at.EndSentence, describeSilentEnd(records[i].Job, at))
 		k := key{state: describe.JobState(records[i].Job), fingerprint: at.FirstError.GetFingerprint()}
 		if k.fingerprint == 0 {
 			k.text = text
@@ -112,4 +113,12 @@ func groupFailures(records []jobselect.Record, failed []*apiv1.Attempt) []*failu
 	}
 	slices.SortStableFunc(groups, func(a, b *failureGroup) int { return cmp.Compare(b.Count, a.Count) })
 	return groups
+}
+
+// describeSilentEnd tells failures without a message apart. A job has the exit code of its last attempt only.
+func describeSilentEnd(job *apiv1.Job, at *apiv1.Attempt) string {
+	if s := job.Status; describe.HasEnded(job) && s.Attempt == at.Number {
+		return jobreport.Outcome(at) + ", exit code " + value.ExitCode(s.ExitCode, s.ExitSignal)
+	}
+	return jobreport.Outcome(at)
 }
