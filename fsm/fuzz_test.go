@@ -204,8 +204,16 @@ func FuzzApply(f *testing.F) {
 			}
 		}
 	}
-	if len(seeds) < len(operations)-5 {
-		f.Fatalf("the seeds have only %d of %d operations", len(seeds), len(operations))
+	released := 0 // Logs are recorded at a release.
+	for name := range operations {
+		cmd := &logv1.Command{}
+		cmd.ProtoReflect().Mutable(cmd.ProtoReflect().Descriptor().Fields().ByName(name))
+		if neededLevel(cmd) <= releasedLevel {
+			released++
+		}
+	}
+	if len(seeds) < released-4 {
+		f.Fatalf("the seeds have only %d of %d released operations", len(seeds), released)
 	}
 	f.Fuzz(func(t *testing.T, which uint16, at uint8, edits []byte, word string, number uint64) {
 		if !utf8.ValidString(word) {
