@@ -125,7 +125,8 @@ func (p *planner) followStep(position int) {
 		EditReplica(p.State, position).Address = ""
 	}
 	hasFailed := replica.StopTime == nil && HasFailed(p.Spec, step)
-	if hasFailed && p.ScopeOf(replica) == jobroles.ScopeRole {
+	isLateNewcomer := p.Service && p.State.ReadyTime != nil && !replica.WasReady && position >= p.Wanted() // No other replica knows it.
+	if hasFailed && !isLateNewcomer && p.ScopeOf(replica) == jobroles.ScopeRole {
 		p.stopOthers(position)
 	}
 	if step != nil && (!state.StepEnded(step.State) || step.Diagnosis.GetDeadline() != nil) {

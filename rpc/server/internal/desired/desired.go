@@ -180,7 +180,7 @@ func order(view desiredView, job *apiv1.Job, attempt *apiv1.Attempt, number uint
 		orderMembership(view, d, attempt, number, gang)
 	}
 	if state, hasAllJobs := view.(*fsm.View); hasAllJobs && len(job.Spec.GetRoles()) > 0 {
-		orderRoles(state, d, attempt, number)
+		orderRoles(state, d, attempt, number, known)
 	}
 	return d
 }

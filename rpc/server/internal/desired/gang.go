@@ -112,6 +112,7 @@ type Gangs struct {
 	sets   memo[listID, []uint64]
 	counts memo[listID, string]
 	keys   memo[string, string]
+	roles  memo[*apiv1.Attempt, *roleFacts]
 }
 
 // NewGangs returns an empty cache.

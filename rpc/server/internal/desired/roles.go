@@ -1,6 +1,8 @@
 package desired
 
 import (
+	"cmp"
+
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/rolestate"
@@ -14,9 +16,6 @@ type roleFacts struct {
 	roles     []*apiv1.RoleStatus
 	listeners map[uint32]bool
 }
-
-// knownRoles saves each node of a job from describing all its replicas. A record is never changed once it is in a view.
-var knownRoles memo[*apiv1.Attempt, *roleFacts]
 
 // describeRoles keeps only what the members file needs. That changes with the attempt's record, whereas a replica's state and the
 // messages also follow its step.
@@ -33,8 +32,8 @@ func describeRoles(view *fsm.View, job *apiv1.Job, a *apiv1.Attempt) *roleFacts 
 }
 
 // orderRoles completes the order of an attempt with roles.
-func orderRoles(view *fsm.View, d *nodev1.DesiredAttempt, a *apiv1.Attempt, number uint32) {
-	facts := knownRoles.findOrMake(a, func() *roleFacts { return describeRoles(view, d.Job, a) })
+func orderRoles(view *fsm.View, d *nodev1.DesiredAttempt, a *apiv1.Attempt, number uint32, known *Gangs) {
+	facts := cmp.Or(known, NewGangs()).roles.findOrMake(a, func() *roleFacts { return describeRoles(view, d.Job, a) })
 	if facts.listeners[number] {
 		d.Roles, d.RolesGeneration = facts.roles, a.Roles.GetGeneration()
 	}
