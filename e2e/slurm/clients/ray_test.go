@@ -57,13 +57,13 @@ exec unshare --mount sh -c 'mount -t tmpfs own /tmp/ray-$SLURM_JOB_ID-1 && exec 
 		return string(text)
 	}
 	c.Eventually(cluster.Slack(time.Minute), "both workers deliver", func() bool {
-		return strings.Contains(read(), "rollout from n2") && strings.Contains(read(), "rollout from n3")
+		return strings.Contains(read(), "rollout from n2") && strings.Contains(read(), "rollout from n1")
 	})
 	c.Dev("kill", "n2")
 	c.WaitState(cluster.Slack(2*time.Minute), job, "COMPLETED")
 	output := read()
 	trainer := regexp.MustCompile(`trainer \d+ `).FindString(output)
-	learnsMeanwhile := regexp.MustCompile(`(.*rollout from n3\n){3}(?s:.*)rollout from n4`).MatchString(output)
+	learnsMeanwhile := regexp.MustCompile(`(.*rollout from n1\n){3}(?s:.*)rollout from n4`).MatchString(output)
 	if !learnsMeanwhile || strings.Count(output, trainer) != 120 || strings.Contains(output, "attempt 2") {
 		t.Errorf("the output:\n%s", output)
 	}
