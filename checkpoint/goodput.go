@@ -44,6 +44,7 @@ func countRecoveries(g *apiv1.JobGoodput, job *apiv1.Job, attempts []*apiv1.Atte
 	g.HardwareFailures = g.Replacements
 	size := 0
 	for _, t := range attempts {
+		g.Restarts += countTrainerRestarts(job.GetSpec(), t)
 		for _, change := range t.GetMembership().GetChanges() {
 			if change.Cause == apiv1.NodeChange_CAUSE_FAILED && change.Slot == nil { // with --no-kill
 				g.HardwareFailures++

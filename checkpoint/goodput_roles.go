@@ -28,5 +28,15 @@ func stoppedShareOfRoles(spec *apiv1.JobSpec, t *apiv1.Attempt, end int64) (tota
 		countedUntil[stopped] = max(from, cmp.Or(millis(c.RestartTime), millis(c.ReplaceTime), failureOf(t, end)))
 		total += (countedUntil[stopped] - from) / int64(max(1, jobroles.CountWanted(spec, role)))
 	}
-	return total
+	return total + int64(t.GetMembership().GetStoppedGroupsMs())
+}
+
+// countTrainerRestarts returns how often roles that are no services have restarted within an attempt.
+func countTrainerRestarts(spec *apiv1.JobSpec, t *apiv1.Attempt) (count uint32) {
+	for i, role := range t.GetRoles().GetStates() {
+		if !spec.Roles[i].Service {
+			count += role.Restarts
+		}
+	}
+	return count
 }

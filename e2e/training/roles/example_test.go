@@ -91,6 +91,10 @@ func TestTheRLExampleEndsWithTheSameWeightsUnderFaults(t *testing.T) {
 		t.Errorf("the job has had %d attempts, or its trainer has started over", attempt)
 	}
 
+	if report := c.Must(c.Dir, "muster", "goodput", j.id); !regexp.MustCompile(`Restarts +1\b`).MatchString(report) || !strings.Contains(report, "replacing") {
+		t.Errorf("the trainer's restart has cost nothing:\n%s", report)
+	}
+
 	plain := submit(t, c, export, script, "--steps=600")
 	c.WaitState(cluster.Slack(2*time.Minute), plain.id, "COMPLETED")
 	final := regexp.MustCompile(`final policy: .*`)

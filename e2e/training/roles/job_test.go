@@ -17,11 +17,11 @@ import (
 // job is a job with roles on a local cluster.
 type job struct {
 	*cluster.Cluster
-	t  *testing.T
+	t  testing.TB
 	id string
 }
 
-func submit(t *testing.T, c *cluster.Cluster, args ...string) *job {
+func submit(t testing.TB, c *cluster.Cluster, args ...string) *job {
 	t.Helper()
 	j := &job{Cluster: c, t: t, id: strings.TrimSpace(c.Must(c.Dir, "sbatch", append([]string{"--parsable"}, args...)...))}
 	t.Cleanup(func() {
@@ -105,6 +105,6 @@ func (j *job) output() string {
 }
 
 // exportPath gives a job Muster's commands, and further variables.
-func exportPath(t *testing.T, variables ...string) string {
+func exportPath(t testing.TB, variables ...string) string {
 	return "--export=ALL," + strings.Join(append(variables, "PATH="+cluster.Bin(t)+"/slurm:"+cluster.Bin(t)+":/usr/bin:/bin"), ",")
 }

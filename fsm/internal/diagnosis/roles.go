@@ -117,7 +117,7 @@ func (q *inquiry) restartTrainingAlone() {
 		return
 	}
 	q.Action = inPlace
-	q.restart("it restarts alone (--restart-scope)")
+	q.restart("the other roles go on (--restart-scope)")
 }
 
 func (q *inquiry) isServiceJob() bool { return jobroles.HasOnlyServices(q.Spec) }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/gang"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
@@ -59,20 +61,44 @@ func narrowToShared(shares []shape.Share, role *apiv1.JobRole, later []*apiv1.Jo
 func (m *Manager) noteReplicaStart(a *apiv1.Attempt, step *apiv1.Step) {
 	job := m.State.Job(a.JobId)
 	step.Resume = a.Resume
-	if !jobroles.IsServiceStep(job.Spec, step.Spec) && step.Spec.Group.Restarts > 0 {
-		if best := checkpoint.Candidates(m.State.Ledger(job.Id), job.Spec.Checkpoint); len(best) > 0 {
-			step.Resume = checkpoint.Point(best[0])
-		}
-		a = m.Progress.RestartWatch(a)
-	}
 	isPending := func(c *apiv1.NodeChange) bool {
 		return c.Replacement != "" && c.RestartTime == nil && slices.Contains(step.Unreported, m.State.NodeByName(c.Replacement).GetNumber())
 	}
-	if slices.ContainsFunc(a.Membership.GetChanges(), isPending) {
+	hasNewNode, lostMs := slices.ContainsFunc(a.Membership.GetChanges(), isPending), uint64(0)
+	if !jobroles.IsServiceStep(job.Spec, step.Spec) && step.Spec.Group.Restarts > 0 {
+		var saved *timestamppb.Timestamp
+		if best := checkpoint.Candidates(m.State.Ledger(job.Id), job.Spec.Checkpoint); len(best) > 0 {
+			step.Resume, saved = checkpoint.Point(best[0]), cmp.Or(best[0].ModifyTime, best[0].CommitTime)
+		}
+		lostMs = m.countLostMs(step, saved, hasNewNode) / uint64(jobroles.CountWanted(job.Spec, jobroles.OfStep(job.Spec, step.Spec)))
+		a = m.Progress.RestartWatch(a)
+	}
+	if hasNewNode || lostMs > 0 {
 		m.ChangeMembership(a, func(members *apiv1.NodeMembership) {
+			members.StoppedGroupsMs += lostMs
 			members.Changes = editChanges(members.Changes, isPending, func(c *apiv1.NodeChange) { c.RestartTime = m.Now() })
 		})
 	}
+}
+
+// countLostMs returns what the restart of a training's replica costs it: the time since its last save, which may be nil. The wait for
+// a new node is left out, because the node's change records that.
+func (m *Manager) countLostMs(next *apiv1.Step, saved *timestamppb.Timestamp, hasNewNode bool) uint64 {
+	var failed *apiv1.Step
+	for step := range m.State.AttemptSteps(next.JobId, next.Attempt) {
+		isOfReplica := jobroles.IsReplica(step.Spec) && step.Spec.GetRole() == next.Spec.GetRole() && step.Spec.Group.Index == next.Spec.Group.Index
+		if isOfReplica && step.Id < next.Id {
+			failed = step
+		}
+	}
+	if failed.GetStartTime() == nil {
+		return 0
+	}
+	until := m.Now()
+	if hasNewNode {
+		until = failed.EndTime
+	}
+	return uint64(max(0, records.Nanos(until)-max(records.Nanos(failed.StartTime), records.Nanos(saved))) / records.NsPerMs)
 }
 
 // growRole makes new replicas of checked nodes. Their slots follow the role's others.

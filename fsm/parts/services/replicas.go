@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"path"
 	"slices"
 	"strings"
 
@@ -54,6 +55,9 @@ func (m *Manager) NoteStep(step *apiv1.Step) {
 	replica := rolestate.EditReplica(next, position)
 	args, version := r.Program(replica)
 	if len(args) > 0 {
+		if len(step.Spec.Args) > 0 && step.Spec.Name == path.Base(step.Spec.Args[0]) { // srun has named it after its own program.
+			step.Spec.Name = path.Base(args[0])
+		}
 		step.Spec.Args = args
 	}
 	replica.StepId, replica.Version, replica.CreateTime = new(step.Id), version, m.Now()

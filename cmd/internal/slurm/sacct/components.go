@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
+	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -68,7 +69,11 @@ func componentLines(part *record.Row, lines []*line, componentOf map[string]uint
 	var own []*line
 	var steps []*apiv1.Step
 	for _, l := range lines {
-		if l.Step != nil && componentOf[l.FirstHost()] != part.Offset {
+		component := componentOf[l.FirstHost()]
+		if role := jobroles.OfStep(part.Job.GetSpec(), l.Step.GetSpec()); role != nil { // The job may have released the step's nodes.
+			component = role.Component
+		}
+		if l.Step != nil && component != part.Offset {
 			continue
 		}
 		row, copied := *part, *l

@@ -67,7 +67,7 @@ func (j *job) read(ctx context.Context, request *apiv1.GetRolesRequest) (*apiv1.
 		return nil, nil, err
 	}
 	if j.attempt != 0 && answer.Attempt != j.attempt {
-		return nil, nil, fmt.Errorf("job %d has restarted: this command belongs to attempt %d, and the job is at attempt %d",
+		return nil, nil, fmt.Errorf("job %d has restarted, which drops a change that was in progress: this command belongs to attempt %d, and the job is at attempt %d",
 			j.id, j.attempt, answer.Attempt)
 	}
 	return answer.Roles[0], answer, nil
