@@ -8,11 +8,11 @@
 #SBATCH --job-name=reward
 #SBATCH --service --ready=http:/health --restart-scope=replica
 
-# A PyTorch trainer beside three rollout servers and a reward server: sbatch rl.sbatch [ARGUMENTS OF train.py]
+# A PyTorch trainer beside three rollout servers and a reward server: sbatch rl.sbatch [ARGUMENTS OF trainer.py]
 set -eu
 python=${PYTHON:-python3} code=${EXAMPLES:-$SLURM_SUBMIT_DIR}
 
 srun --role=rollout "$python" "$code/serve.py" &
 srun --role=reward "$python" "$code/serve.py" &
 muster role wait rollout reward
-srun --role=trainer "$python" "$code/train.py" --dir "saves-$SLURM_JOB_ID" "$@"
+srun --role=trainer "$python" "$code/trainer.py" --dir "saves-$SLURM_JOB_ID" "$@"

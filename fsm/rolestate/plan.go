@@ -126,7 +126,7 @@ func (p *planner) followStep(position int) {
 	}
 	hasFailed := replica.StopTime == nil && HasFailed(p.Spec, step)
 	isLateNewcomer := p.Service && p.State.ReadyTime != nil && !replica.WasReady && position >= p.Wanted() // No other replica knows it.
-	if hasFailed && !isLateNewcomer && p.ScopeOf(replica) == jobroles.ScopeRole {
+	if !isLateNewcomer && hasFailed && p.ScopeOf(replica) == jobroles.ScopeRole {
 		p.stopOthers(position)
 	}
 	if step != nil && (!state.StepEnded(step.State) || step.Diagnosis.GetDeadline() != nil) {

@@ -45,7 +45,7 @@ func (r *command) update() *cobra.Command {
 	}, judgeUpdate)
 	c.Use, c.Short = "update NAME [-- PROGRAM ARGS…]", "Replace the replicas of a running service one by one"
 	c.Long = `Restart a service without downtime, with a new program or with the same one, and wait until that is done. An extra replica
-starts first, so the job needs room for one more. If a new replica fails or does not get ready, the old program stays, and the
+starts first, so the job needs nodes for one more. If a new replica fails or does not get ready, the old program stays, and the
 command exits with 1.`
 	c.Example = "  muster role update rollout --job 4711 -- python serve.py --model /data/v2"
 	return c
