@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
@@ -85,7 +86,7 @@ func (m *Manager) noteSave(a *apiv1.Attempt, saved *apiv1.Checkpoint) {
 	}
 	m.watch(a).hearSave(saved.ModifyTime, saved.Step)
 	a = m.State.Attempt(a.JobId, a.Number)
-	if mismatch := resumes.CompareSaved(m.View(), a, saved); mismatch != nil {
+	if mismatch := cmp.Or(resumes.CompareSaved(m.View(), a, saved), resumes.CompareSavedByRole(m.View(), a, saved)); mismatch != nil {
 		a = m.noteFirstStep(a, saved.Step, mismatch)
 	}
 	if !a.HasSaved {
