@@ -114,6 +114,8 @@ func (s *site) checkRefusals(old, current, upgrade string) {
 	s.restart("controller", follower, current)
 	s.await(current, "muster cluster upgrade | grep '^"+follower+" .* "+current+"'")
 	s.mustRefuse(current, "muster cluster upgrade finalize", "not complete")
+	// A stopped controller is listed with the version that it has announced last.
+	s.await(current, "[ $(grep -c msg=announced "+follower+"/log) -ge 2 ]")
 	s.must(current, "./stop "+follower)
 	s.mustRefuse(current, upgrade, "Repair first: "+follower)
 	s.restart("controller", follower, old)
