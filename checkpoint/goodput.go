@@ -113,8 +113,8 @@ type account struct {
 	releases []release
 }
 
-// release is a moment in milliseconds, until which an attempt had so many more devices than at its end. That is negative before a role
-// has grown.
+// release is a moment in milliseconds, until which an attempt had so many more devices than at its end.
+// That number is negative before a role has grown.
 type release struct {
 	at      int64
 	devices int64

@@ -13,7 +13,8 @@ func stoppedShareOfRoles(spec *apiv1.JobSpec, t *apiv1.Attempt, end int64) (tota
 	type replica struct{ component, position int }
 	countedUntil := map[replica]int64{} // Several nodes of a replica may be missing at once.
 	for _, c := range t.GetMembership().GetChanges() {
-		i := slices.IndexFunc(spec.Roles, func(role *apiv1.JobRole) bool { return !role.Service && role.Component == c.GetComponent() })
+		trainsThere := func(role *apiv1.JobRole) bool { return !role.Service && role.Component == c.GetComponent() }
+		i := slices.IndexFunc(spec.Roles, trainsThere)
 		if i < 0 || c.Slot == nil {
 			continue
 		}

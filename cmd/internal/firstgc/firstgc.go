@@ -1,7 +1,7 @@
 // Package firstgc puts off a command's first garbage collection.
 //
-// Most commands end within milliseconds, and a collection would be a fifth of their work. One that outgrows the allowance is listing a
-// large cluster, and is collected often from then on, to stay small.
+// Most commands end within milliseconds, and a collection would be a fifth of their work. One that outgrows the
+// allowance is listing a large cluster, and is collected often from then on, to stay small.
 //
 // It is called by muster and by Slurm's commands.
 package firstgc

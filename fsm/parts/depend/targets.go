@@ -72,7 +72,7 @@ func elementName(array uint32, set indexes.Set) string {
 	return txn.JobSubject(array)[len("job "):] + "_[" + set.List(shownElements) + "]"
 }
 
-// shownElements is how long a list of elements in a sentence may be.
+// shownElements is how long a list of elements in a message may be.
 const shownElements = 64
 
 // Bookmark returns nil unless the command may stop early.

@@ -14,7 +14,8 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// maxReportedJobs bounds the jobs with series of their own. Each has up to 23 besides its roles', and these dominate the time and size of a scrape.
+// maxReportedJobs bounds the jobs with series of their own. Each has up to 23, besides those of its roles.
+// These dominate the time and size of a scrape.
 const maxReportedJobs = 250
 
 // maxReportedRoles bounds the roles of one job that have series, which are three for each.
@@ -110,7 +111,8 @@ func reportNodeChanges(batch *metrics.Batch, id attribute.KeyValue, job *apiv1.J
 }
 
 func reportRoles(batch *metrics.Batch, id attribute.KeyValue, view *fsm.View, job *apiv1.Job) {
-	roles := slices.DeleteFunc(rolestate.Describe(view, job), func(role *apiv1.RoleStatus) bool { return len(role.Replicas) == 0 })
+	hasNoReplicas := func(role *apiv1.RoleStatus) bool { return len(role.Replicas) == 0 }
+	roles := slices.DeleteFunc(rolestate.Describe(view, job), hasNoReplicas)
 	for _, role := range roles[:min(len(roles), maxReportedRoles)] {
 		name := attribute.String("role", role.Name)
 		batch.Gauge(roleReady, float64(role.Ready), id, name)
