@@ -55,7 +55,7 @@ func (s Service) ListFailures(ctx context.Context, request *apiv1.ListFailuresRe
 			return nil, rpc.Refuse(connect.CodeNotFound, "NODE_UNKNOWN", "node "+name, "there is no node "+name+" in this cluster; `sinfo -N` lists those that have joined")
 		}
 	}
-	incidents := merge(records, listEndedOutages(view))
+	incidents := merge(records, selectEndedOutages(fsm.NodeEvents(view).Events))
 	report := summarize(incidents, request.Nodes, func(name string) bool { return needsPerson(view.NodeByName(name)) })
 	report.StartTime, report.EndTime, report.Info = start, end, s.Core.ReadInfo(view)
 	viewer := privacy.For(view, rpc.PrincipalOf(ctx))
@@ -88,13 +88,21 @@ func selectRecords(view *fsm.View, start, end *timestamppb.Timestamp, nodes []st
 	return records, start
 }
 
-func listEndedOutages(view *fsm.View) (outages []*apiv1.NodeEvent) {
-	for e := range view.Entries(state.EntryNodeEvent) {
-		if event := e.GetNodeEvent(); event.Down {
-			outages = append(outages, event)
+// selectEndedOutages leaves out the events after which a node has stayed down, as with a new reason.
+func selectEndedOutages(events []*apiv1.NodeEvent) []*apiv1.NodeEvent {
+	type moment struct {
+		node string
+		time time.Time
+	}
+	goesDown := map[moment]bool{}
+	for _, e := range events {
+		if e.Down {
+			goesDown[moment{e.Node, e.StartTime.AsTime()}] = true
 		}
 	}
-	return outages
+	return slices.DeleteFunc(events, func(e *apiv1.NodeEvent) bool {
+		return !e.Down || e.EndTime == nil || goesDown[moment{e.Node, e.EndTime.AsTime()}]
+	})
 }
 
 func setOf(names []string) map[string]bool {

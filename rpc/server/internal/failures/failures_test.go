@@ -87,3 +87,16 @@ func TestJobsThatFailAfterANodesReturnMetAnotherFailure(t *testing.T) {
 		t.Errorf("the incidents have the jobs %v", jobs)
 	}
 }
+
+func TestANodeThatStaysDownWithANewReasonHasNotReturned(t *testing.T) {
+	at := func(seconds int64) *timestamppb.Timestamp { return &timestamppb.Timestamp{Seconds: seconds} }
+	ended := selectEndedOutages([]*apiv1.NodeEvent{
+		{Node: "n1", Down: true, StartTime: at(1), EndTime: at(5)},
+		{Node: "n2", Down: true, StartTime: at(1), EndTime: at(5)},
+		{Node: "n1", Down: true, StartTime: at(5)},
+		{Node: "n2", Drain: true, StartTime: at(5), EndTime: at(9)},
+	})
+	if len(ended) != 1 || ended[0].Node != "n2" || !ended[0].Down {
+		t.Errorf("these outages count as ended: %v", ended)
+	}
+}
