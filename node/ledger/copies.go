@@ -14,7 +14,7 @@ import (
 
 // This file keeps a copy of the save from which an attempt should resume, for as long as a program that starts over could destroy it.
 
-// A restart waits for a copy for copyLimitBefore. If that was too short, the copy is made again once the program has started over.
+// A restart waits for a copy for copyLimitBefore. If that was too short, the copy may be made again while the program runs.
 const copyLimitBefore, copyLimitLater = 12 * time.Second, 10 * time.Minute
 
 // copies is what the node has done since the order was made, which lags behind.

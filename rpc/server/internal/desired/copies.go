@@ -38,26 +38,36 @@ func orderCopies(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.Atte
 }
 
 func findEndangered(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.Attempt) *apiv1.Checkpoint {
-	if d.Want == nodev1.WorkState_WORK_STATE_RUNNING && hasGoneBack(attempt) {
-		ledger := view.Ledger(d.Job.Id)
-		isResumePoint := func(c *apiv1.Checkpoint) bool {
-			return c.Path == attempt.Resume.GetPath() && c.ManifestHash == attempt.Resume.GetManifestHash() && !c.Pruned
-		}
-		if at := slices.IndexFunc(ledger, isResumePoint); at >= 0 {
-			return ledger[at]
-		}
+	if d.Want == nodev1.WorkState_WORK_STATE_RUNNING {
+		return findEndangeredResumePoint(view, attempt)
 	}
-	if !d.Alone || len(d.ResumeCandidates) == 0 {
+	if d.Alone && len(d.ResumeCandidates) > 0 && mayBeOverwritten(view, d.ResumeCandidates[0], attempt) {
+		return d.ResumeCandidates[0]
+	}
+	return nil
+}
+
+// findEndangeredResumePoint names the save of a running program that has started over, or has not shown yet that it resumes.
+func findEndangeredResumePoint(view desiredView, attempt *apiv1.Attempt) *apiv1.Checkpoint {
+	ledger := view.Ledger(attempt.JobId)
+	at := slices.IndexFunc(ledger, func(c *apiv1.Checkpoint) bool {
+		return c.Path == attempt.Resume.GetPath() && c.ManifestHash == attempt.Resume.GetManifestHash() && !c.Pruned
+	})
+	if at < 0 {
 		return nil
 	}
-	// The first save under the same name may be the only sign of a new start, and then it is too late.
-	save := d.ResumeCandidates[0]
-	writer := view.Attempt(d.Job.Id, save.Fence.GetAttempt())
+	save := ledger[at]
+	if hasGoneBack(attempt) || !hasResumedByLog(view, attempt) && mayBeOverwritten(view, save, attempt) {
+		return save
+	}
+	return nil
+}
+
+// mayBeOverwritten reports whether the first save under the same name may be the only sign of a new start, which comes too late.
+func mayBeOverwritten(view desiredView, save *apiv1.Checkpoint, attempt *apiv1.Attempt) bool {
+	writer := view.Attempt(attempt.JobId, save.Fence.GetAttempt())
 	canBeCompared := save.Step > 0 || writer.GetFirstTrainingStep() > 0 // Otherwise the copy could never be removed.
-	if checkpoint.IsNumbered(save) || !canBeCompared || isKnownToResume(view, writer, attempt) {
-		return nil
-	}
-	return save
+	return !checkpoint.IsNumbered(save) && canBeCompared && !isKnownToResume(view, writer, attempt)
 }
 
 // isKnownToResume reports whether the writer of a save, which may be nil, had resumed itself, and no person has changed the job since.
