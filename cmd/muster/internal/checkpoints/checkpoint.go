@@ -161,6 +161,7 @@ The directory is moved away, and another node of the job keeps a copy. If the co
 			case len(args) == 0 && !final:
 				return cli.Usagef("checkpoint commit needs the path of a checkpoint: %s", c.UseLine())
 			}
+			a.OutlastOutages()
 			return a.WithClient(c.Context(), func(api *client.Client) (err error) {
 				var entry *apiv1.Checkpoint
 				if len(args) == 0 {

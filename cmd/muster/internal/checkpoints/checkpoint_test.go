@@ -1,9 +1,13 @@
 package checkpoints
 
 import (
+	"context"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -29,5 +33,19 @@ func TestAnUnknownStepIsNotListedAsZero(t *testing.T) {
 		if got := checkpointRow(&apiv1.Checkpoint{Step: step}, false)[0]; got != want {
 			t.Errorf("step %d is listed as %q", step, got)
 		}
+	}
+}
+
+func TestACommitOutlastsAnOutage(t *testing.T) {
+	for name, value := range map[string]string{"SLURM_JOB_ID": "7", "MUSTER_JOB_ID": "7", "MUSTER_ATTEMPT": "1", "MUSTER_TIMEOUT": ""} {
+		t.Setenv(name, value)
+	}
+	a := &cli.App{Socket: filepath.Join(t.TempDir(), "none")}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	commit := checkpointCommit(a)
+	commit.SetContext(ctx)
+	if err := commit.RunE(commit, []string{t.TempDir()}); err == nil || a.Timeout != 10*time.Minute {
+		t.Errorf("the client gets the timeout %s, and returns %v", a.Timeout, err)
 	}
 }

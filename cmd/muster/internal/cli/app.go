@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -38,6 +39,16 @@ func (a *App) AddFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&a.JSON, "json", false, "print JSON")
 	flags.StringVar(&a.Socket, "socket", "", "path of the local agent's `socket` (default: $MUSTER_AGENT_SOCKET, then /run/muster/agent.sock)")
 	flags.DurationVar(&a.Timeout, "timeout", 0, "timeout for each request (default: $MUSTER_TIMEOUT, then 30s)")
+}
+
+// outageTimeout is as long as a job's srun waits. Controllers remember a request id for 15 minutes.
+const outageTimeout = 10 * time.Minute
+
+// OutlastOutages lengthens the default timeout, for a command whose failure would end a job's script or lose its results.
+func (a *App) OutlastOutages() {
+	if a.Timeout == 0 && os.Getenv(client.TimeoutVariable) == "" {
+		a.Timeout = outageTimeout
+	}
 }
 
 // errNoAgent wraps failures to find a cluster at all.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,10 +17,6 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/rpc/client"
 )
-
-// publishTimeout outlasts an outage of the controllers, as a job's srun does. Otherwise the job would fail after
-// all its work, or complete without its results. Controllers remember a request id for 15 minutes.
-const publishTimeout = 10 * time.Minute
 
 // OutputCommand is `muster output`.
 func OutputCommand(a *cli.App) *cobra.Command {
@@ -58,9 +53,7 @@ true and false keep their type, and so does a number that reads back as the same
 			if err != nil {
 				return err
 			}
-			if a.Timeout == 0 && os.Getenv(client.TimeoutVariable) == "" {
-				a.Timeout = publishTimeout
-			}
+			a.OutlastOutages()
 			return a.WithClient(c.Context(), func(api *client.Client) error {
 				_, err := api.Jobs().PublishOutputs(c.Context(), &apiv1.PublishOutputsRequest{
 					RequestId: client.NewRequestID(), JobId: in.Job, Attempt: in.Attempt, Json: object,
