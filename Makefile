@@ -104,7 +104,8 @@ QUICK_SUITES += ./e2e/harness/retest
 # These suites only compute, and wait for no clock.
 MODEL_SUITES := ./e2e/models/virtual ./e2e/models/site ./e2e/models/replay ./e2e/models/leasemodel
 SLOW_SUITES  := $(filter-out $(QUICK_SUITES) $(MODEL_SUITES) ./e2e/harness/% ./e2e/architecture/% ./e2e/controllers/outage,$(patsubst %/,%,$(wildcard ./e2e/*/*/)))
-LONG_SUITES  := $(addprefix ./e2e/,training/pytorch training/recovery training/programs jobs/containers controllers/disaster)
+LONG_SUITES  := $(addprefix ./e2e/,training/recovery training/autoresume training/pytorch training/programs training/roles controllers/disaster)
+LONG_SUITES  += $(addprefix ./e2e/,interfaces/console training/bigsaves training/elastic training/retention jobs/containers)
 LONG_SUITES  += $(addprefix ./e2e/,deployment/kubernetes slurm/inslurm deployment/packages slurm/clients controllers/failover controllers/upgrade)
 # These tests assert tight bounds of time, so nothing else runs beside them.
 TIMED_SUITES := ./e2e/controllers/budgets ./e2e/training/recovery ./e2e/controllers/failover ./e2e/controllers/upgrade
@@ -173,7 +174,7 @@ test-quiet: build ## a hang, and sound jobs that print nothing for up to an hour
 
 .PHONY: test-models
 test-models: ## the days in virtual time, the replay and the Spin model (part of test-integration)
-	$(TEST) -tags integration -timeout 45m $(MODEL_SUITES)
+	$(TEST) -tags integration -timeout 90m $(MODEL_SUITES)
 
 .PHONY: test-planted
 test-planted: ## plant bugs with an overlay, and see the tests of the guarantees catch them (part of test-integration)

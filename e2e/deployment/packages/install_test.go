@@ -235,7 +235,7 @@ func TestMusterFromACloneRunsJobs(t *testing.T) {
 	wantJobRuns(t, run)
 }
 
-func TestMusterFromGoInstallRunsJobs(t *testing.T) {
+func TestHeavyMusterFromGoInstallRunsJobs(t *testing.T) {
 	bin := t.TempDir()
 	shell(t, repository(t), procedure(t, "Install with Go"), "GOBIN="+bin, "PATH="+bin+":"+os.Getenv("PATH"))
 	run := startCluster(t, bin, "ulimit -Sl 16; ulimit -Hl 64")

@@ -17,7 +17,8 @@ const (
 )
 
 // commandTimeout is many times what the largest search takes, which is under 10 s on an idle machine.
-const commandTimeout = 3 * time.Minute
+// CI gives it only the processor time that other tests leave.
+const commandTimeout = 30 * time.Minute
 
 func TestProtocolIsSafe(t *testing.T) {
 	for _, scenario := range []string{"PARTITION", "LEADERS", "REBOOT", "REPLACE", "POOL", "UPGRADE", "OUTAGE", "MASS_OUTAGE", "DRIFT"} {

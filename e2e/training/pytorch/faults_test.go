@@ -56,7 +56,7 @@ func TestPySpyShowsTheLineAtWhichOneRankSleeps(t *testing.T) {
 	wantAll(t, output, "resumed at step 70")
 }
 
-func TestATrainingThatPrintsNaNResumesFromBeforeIt(t *testing.T) {
+func TestHeavyATrainingThatPrintsNaNResumesFromBeforeIt(t *testing.T) {
 	output, report := trainWithFault(t, "nan", "/bin", "--auto-resume", "--checkpoint-accept=nan") // The log alone must show it.
 	// The checkpoint of step 70 is too close to the NaN of step 75, and those from 80 on have it.
 	wantAll(t, output, "step 80 loss nan", "resumed at step 60")
