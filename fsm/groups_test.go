@@ -88,6 +88,20 @@ func TestASlotsNewHolderStartsOnlyAfterTheCleanupOfTheOld(t *testing.T) {
 	}
 }
 
+// An operator may remove a node after the leader has chosen it.
+func TestAReplacementThatNoLongerExistsIsRefused(t *testing.T) {
+	g := startGroups(t)
+	g.lose(2)
+	joining := g.placement(0xff, 0xf, 4)
+	joining.Groups[0].Nodes = []uint32{6}
+	result := g.do(member, &logv1.ReplaceNodes{
+		JobId: g.job, Fence: g.fence, Generation: g.attempt().Membership.GetGeneration(), Leaving: []uint32{2}, Joining: joining,
+	})
+	if result.Refusal == nil || g.replace(2, 4) != "" {
+		t.Errorf("the result is %s, and the attempt %s", text(result), text(g.attempt()))
+	}
+}
+
 func TestOthersMakeWayForAJobWithGroupsOnlyWhileASlotIsVacant(t *testing.T) {
 	g := startGroups(t)
 	c := testConfiguration()

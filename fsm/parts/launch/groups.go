@@ -35,7 +35,10 @@ func (m *Manager) ReplaceNodes(c *logv1.ReplaceNodes) *logv1.Result {
 		return m.moveNodes(a, c)
 	}
 	if refusal == nil {
-		refusal = cmp.Or(m.checkJoining(a, c.Joining, a.Kept), m.checkReplacement(a, c))
+		refusal = m.checkJoining(a, c.Joining, a.Kept)
+	}
+	if refusal == nil {
+		refusal = m.checkReplacement(a, c)
 	}
 	if refusal != nil {
 		return txn.Refused(refusal)
@@ -79,9 +82,6 @@ func (m *Manager) checkReplacement(a *apiv1.Attempt, c *logv1.ReplaceNodes) *api
 		if !isMember || runsScript || !hasReasonToLeave(m.View(), a, node) {
 			return stale(fmt.Sprintf("node %d has no reason to leave", node))
 		}
-	}
-	if len(c.Joining.GetEpochs()) != records.CountNodes(c.Joining) {
-		return nil // checkJoining refuses that.
 	}
 	for i, s := range records.SlotsOf(c.Joining) {
 		if old := slots[indexes[c.Leaving[i]]]; s.Share.Tasks != old.Share.Tasks || s.Share.Component != old.Share.Component {
