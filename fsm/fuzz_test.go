@@ -2,8 +2,8 @@ package fsm
 
 import (
 	"bytes"
+	"fmt"
 	"math/rand"
-	"slices"
 	"testing"
 	"unicode/utf8"
 
@@ -22,7 +22,7 @@ type fuzzedLog []*logv1.Command
 
 // logsToFuzz returns the logs of the last release's tests, which have every kind of record.
 func logsToFuzz(t testing.TB) (logs []fuzzedLog) {
-	for _, recorded := range readAnswers(t, "testdata/answers-level8.gob.zst") {
+	for _, recorded := range readAnswers(t, fmt.Sprintf("testdata/answers-level%d.gob.zst", releasedLevel)) {
 		var log fuzzedLog
 		for _, entry := range recorded.Entries {
 			batch := &logv1.Batch{}
@@ -35,32 +35,7 @@ func logsToFuzz(t testing.TB) (logs []fuzzedLog) {
 			logs = append(logs, log[:min(len(log), 200)]) // Replaying more would take most of the time.
 		}
 	}
-	return append(logs, logsOfADiagnosis(logs)...)
-}
-
-// logsOfADiagnosis adds what the recorded logs are too old for to the first that ends an attempt.
-func logsOfADiagnosis(logs []fuzzedLog) []fuzzedLog {
-	for _, log := range logs {
-		if i := slices.IndexFunc(log, func(c *logv1.Command) bool { return c.GetEndAttempt() != nil }); i >= 0 {
-			review, end := proto.CloneOf(log[i]), log[i].GetEndAttempt()
-			review.Op = &logv1.Command_ReviewAttempt{ReviewAttempt: &logv1.ReviewAttempt{JobId: end.JobId, Attempt: end.Fence.GetAttempt(), Unfenced: []uint32{1}}}
-			repair := proto.CloneOf(log[i])
-			repair.Op = &logv1.Command_ReviewRepair{ReviewRepair: &logv1.ReviewRepair{Node: 1, Result: &apiv1.RepairResult{}}}
-			run := proto.CloneOf(log[i])
-			run.Op = &logv1.Command_ReviewRun{ReviewRun: &logv1.ReviewRun{JobId: end.JobId, Attempt: end.Fence.GetAttempt()}}
-			attention := proto.CloneOf(log[i])
-			matters := []*logv1.AnnounceAttention_Matter{{Key: "job 1", Item: &apiv1.AttentionItem{}}}
-			attention.Op = &logv1.Command_AnnounceAttention{AnnounceAttention: &logv1.AnnounceAttention{Matters: matters}}
-			resolve := proto.CloneOf(log[i])
-			resolve.Op = &logv1.Command_ResolveDependencies{ResolveDependencies: &logv1.ResolveDependencies{}}
-			var longer []fuzzedLog
-			for _, last := range []*logv1.Command{review, repair, run, attention, resolve} {
-				longer = append(longer, append(slices.Clone(log[:i+1]), last))
-			}
-			return longer
-		}
-	}
-	return nil
+	return logs
 }
 
 // choices makes the fuzzer's bytes a source of random numbers, one byte for each, so that a small mutation is a small change.
@@ -193,6 +168,9 @@ func (r *rig) applyFuzzed(cmd *logv1.Command) *logv1.Result {
 // FuzzApply replays a recorded log at the highest level up to some command, and changes the commands from there on field by field.
 // Nothing may panic or stop the machine, the invariants hold after each command, and a snapshot gives the same state.
 func FuzzApply(f *testing.F) {
+	if *recordAnswers {
+		f.Skip("its seeds are being recorded")
+	}
 	logs := logsToFuzz(f)
 	seeds := map[string]int{}
 	for i, log := range logs {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/clusterconfig"
 	"github.com/muster-hpc/muster/fsm/identity"
-	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 )
@@ -20,7 +19,7 @@ var oldPin, newPin = hashOf([]byte("old")), hashOf([]byte("new"))
 // newRotationRig has controller c1 and nodes n1 and n2, which have all reported a certificate of the old CA.
 func newRotationRig(t *testing.T) *rig {
 	r := newRig(t)
-	r.bootAt(level.Certificates)
+	r.bootAt(MaxLevel)
 	r.must(member, &logv1.AnnounceMember{Member: &apiv1.Member{Id: "1", Name: "c1", SupportedLevel: MaxLevel}})
 	r.join("n1", 1, 0)
 	r.join("n2", 1, 0)
