@@ -14,11 +14,12 @@ import (
 
 func TestHeavyARunOfAReleaseBelowTheLowestLevelContinues(t *testing.T) {
 	t.Parallel()
+	// A first build downloads modules, which it could not do in the test's own network.
+	releases := release.List(t)
+	old := releases[slices.IndexFunc(releases, func(r release.Release) bool { return r.Level == level.Min-1 })].Build(t)
 	if !cluster.OwnNetwork(t) {
 		return
 	}
-	releases := release.List(t)
-	old := releases[slices.IndexFunc(releases, func(r release.Release) bool { return r.Level == level.Min-1 })].Build(t)
 	s := startSite(t, slurmpeer.Config{Nodes: 3, Accounting: true})
 	s.inRepository("mkdir -p $PREFIX/bin && cp " + old + "/muster " + old + "/muster-* $PREFIX/bin")
 	s.write("save.sbatch", saver)
