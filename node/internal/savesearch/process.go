@@ -34,6 +34,8 @@ var (
 	outputName = regexp.MustCompile(`(?i)(^|[^a-z])(out|save|ckpt|checkpoint|(run|exp|work|root|log).?dir)`)
 	// automaticName matches the variables that a shell or srun sets.
 	automaticName = regexp.MustCompile(`^(_|(OLD)?PWD|(SLURM|MUSTER|PMIX)_.*)$`)
+	// agentFileName matches the variables for the agent's own files. A search beside them would count as a look at the notice file.
+	agentFileName = regexp.MustCompile(`^MUSTER_(SAVE_INTERVAL_FILE|OUTPUTS)$`)
 
 	// tool matches programs that move files, and train nothing. A shell is credited with what its children wrote.
 	tool = regexp.MustCompile(`^(.{0,2}sh|busybox|s?cp|mv|rsync|tar|unzip|curl|wget|rclone|git.*|tee|sleep|muster.*)$`)
@@ -148,7 +150,8 @@ func findNames(cwd string, args, variables []string) map[string]role {
 		option = ""
 	}
 	for _, variable := range variables {
-		if name, value, _ := strings.Cut(variable, "="); outputName.MatchString(name) || inputName.MatchString(name) {
+		name, value, _ := strings.Cut(variable, "=")
+		if isPathName := outputName.MatchString(name) || inputName.MatchString(name); isPathName && !agentFileName.MatchString(name) {
 			add(name, value)
 		}
 	}

@@ -200,3 +200,10 @@ func TestAContainersPathsAreTranslated(t *testing.T) {
 		}
 	}
 }
+
+func TestTheAgentsOwnFilesAreNotSearched(t *testing.T) {
+	variables := []string{"MUSTER_SAVE_INTERVAL_FILE=/agent/notices/1.1.json.interval", "MUSTER_OUTPUTS=/agent/steps/outputs", "SAVE_DIR=/saves"}
+	if names := findNames("/work", nil, variables); len(names) != 2 || names["/saves"] != output {
+		t.Errorf("the process names %v", names)
+	}
+}
