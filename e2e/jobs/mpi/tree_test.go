@@ -20,7 +20,7 @@ import (
 )
 
 // talker numbers its lines until a file appears, prints how many there were, copies its input, and then runs the MPI program.
-// MPI waits by spinning, so it must yield to the daemons that share the processors.
+// MPI waits by spinning, so it must yield to the daemons that share the processors. With autogroups, its session must too.
 const talker = `#!/bin/bash
 exec 9<>pause.fifo
 for ((i = 0; ; i++)); do
@@ -29,6 +29,7 @@ for ((i = 0; ; i++)); do
   read -t 0.5 -u 9
 done
 echo "last $SLURM_PROCID $i $(sha256sum)"
+echo 19 2>/dev/null >/proc/self/autogroup
 exec chrt --idle 0 ./ring
 `
 
