@@ -165,7 +165,7 @@ func TestStateOfAHigherLevelIsNotRestored(t *testing.T) {
 }
 
 // releasedLevel is the highest feature level that has been released. A higher one may still change, so it has no recording.
-const releasedLevel = 12
+const releasedLevel = 13
 
 // The log in testdata was recorded by the first program of its level. Whoever changes what an entry does, or how the state is
 // written, at that level, breaks this test: that is a new level.

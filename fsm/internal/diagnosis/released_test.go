@@ -152,6 +152,27 @@ func (d *dice) caseAtLevel12() Case {
 	return c
 }
 
+func (d *dice) caseAtLevel13() Case {
+	c := d.caseAtLevel12()
+	c.Level = 13
+	c.IsOneOfMany, c.IsNoTraining, c.RepeatsFailedTrial = d.seldom(), d.seldom(), d.seldom()
+	c.FailsAfterTraining, c.MayFailAfterTraining = d.seldom(), d.seldom()
+	c.Neighbors = oneOf(d, nil, nil, [][2]string{{"a", "b"}})
+	if c.Error != nil {
+		c.Error.Name = oneOf(d, "", "", "BUG", "USAGE", "GPU_MEMORY", "MISSING_FILE")
+	}
+	if !d.seldom() {
+		return c
+	}
+	role := &apiv1.JobRole{Name: "server", Service: oneOf(d, true, false)}
+	c.Spec.Roles = []*apiv1.JobRole{role}
+	c.RoleFacts = RoleFacts{EarlierFailures: oneOf[uint32](d, 0, 1, 3, 9), HasServed: oneOf(d, true, false)}
+	if c.IsGroup {
+		c.Role, c.NeedsJobRestart = role, oneOf(d, "", "", "the job is about to be stopped")
+	}
+	return c
+}
+
 func TestReleasedLevelsDecideAsTheReleaseDid(t *testing.T) {
 	for _, released := range []struct {
 		level    int
@@ -161,6 +182,7 @@ func TestReleasedLevelsDecideAsTheReleaseDid(t *testing.T) {
 		{10, (*dice).caseAtLevel10, "e95f45fb86354fd47a558fe1"},
 		{11, (*dice).caseAtLevel11, "fc1233b2b96b9b2e825c7b99"},
 		{12, (*dice).caseAtLevel12, "ec1a6a88a730798f6a07ac2c"},
+		{13, (*dice).caseAtLevel13, "caad86cb56b4ad936458d651"},
 	} {
 		d, digest := new(dice), sha256.New()
 		for range 50_000 {
