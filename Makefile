@@ -232,7 +232,7 @@ chaos: build ## check the guarantees under mixed faults, for a SEED (1) and a DU
 		$(TEST) -count 1 -timeout 0 -v -run MixedFaults ./e2e/controllers/chaos
 
 .PHONY: rehearsal
-rehearsal: build ## a reserved training on 16 of 32 nodes meets every kind of interruption, in the order of a SEED (1); under an hour (needs root and .ci/install-frameworks)
+rehearsal: build ## a reserved training on 16 of 32 nodes meets every kind of interruption, in the order of a SEED (1); about an hour (needs root and .ci/install-frameworks)
 	REHEARSAL_SEED='$(SEED)' REHEARSAL_EVENTS='$(EVENTS)' $(TEST) -tags integration -count 1 -timeout 0 -v ./e2e/training/rehearsal
 
 .PHONY: chaos-effects
