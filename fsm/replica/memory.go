@@ -35,7 +35,7 @@ func OpenInMemory[V View](cfg Config, sm StateMachine[V], disk *InMemoryDisk, ne
 		return nil, err
 	}
 	m := newMember(cfg, disk.id, sm)
-	if err := m.start(parts{id: disk.id, address: disk.id, logs: disk.log, stable: disk.log, snaps: disk.snaps, gate: net.join(disk.id, cfg.Profile)}); err != nil {
+	if err := m.start(parts{id: disk.id, address: disk.id, logs: memoryRaftLog{disk.log, disk.snaps}, stable: disk.log, snaps: disk.snaps, gate: net.join(disk.id, cfg.Profile)}); err != nil {
 		net.leave(disk.id)
 		return nil, fmt.Errorf("open member in memory: %w", err)
 	}

@@ -125,6 +125,21 @@ func (s *memoryLog) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(v), nil
 }
 
+// memoryRaftLog is to a memoryLog what raftLog is to the log on disk.
+type memoryRaftLog struct {
+	*memoryLog
+	snaps *memorySnapshots
+}
+
+// DeleteRange keeps the entries that follow the newest snapshot.
+func (s memoryRaftLog) DeleteRange(lo, hi uint64) error {
+	var snapshotIndex uint64
+	if newest, _ := s.snaps.List(); len(newest) > 0 {
+		snapshotIndex = newest[0].Index
+	}
+	return deleteKeepingTail(s.memoryLog, snapshotIndex, lo, hi)
+}
+
 // memorySnapshots keeps the newest finished snapshot.
 type memorySnapshots struct {
 	mu     sync.Mutex

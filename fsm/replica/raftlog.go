@@ -30,10 +30,14 @@ func (s raftLog) GetLog(index uint64, l *raft.Log) error {
 // hashicorp/raft deletes the whole log but remembers its last index, and would refuse every entry up to that index as unreadable.
 // Kept entries that differ from the leader's are replaced in the usual way.
 func (s raftLog) DeleteRange(lo, hi uint64) error {
-	if snapshot := s.snaps.last(); lo <= snapshot.Index {
-		hi = min(hi, snapshot.Index)
+	return deleteKeepingTail(s.boltStore, s.snaps.last().Index, lo, hi)
+}
+
+func deleteKeepingTail(log raft.LogStore, snapshotIndex, lo, hi uint64) error {
+	if lo <= snapshotIndex {
+		hi = min(hi, snapshotIndex)
 	}
-	return s.boltStore.DeleteRange(lo, hi)
+	return log.DeleteRange(lo, hi)
 }
 
 // isolate cuts a member whose log cannot be read off from its peers and its state machine, for good.
