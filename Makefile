@@ -110,7 +110,7 @@ LONG_SUITES  += $(addprefix ./e2e/,deployment/kubernetes slurm/inslurm deploymen
 # These tests assert tight bounds of time, so nothing else runs beside them.
 TIMED_SUITES := ./e2e/controllers/budgets ./e2e/training/recovery ./e2e/controllers/failover ./e2e/controllers/upgrade
 TIMED_TESTS  := ^Test(EverydayCommands|AGangRunsAgainWithinSeconds|KillingTheLeaderLosesNothing|APausedLeaderIsReplaced|AGracefulTransferFails|ShortPausesCost|TheUpgradePage)
-# These tests take the most processor time, and others try the same features with cheaper jobs. To end in 55 minutes, CI runs a share of them.
+# These tests take the most processor time, and others try the same features with cheaper jobs. To end in an hour, CI runs a share of them.
 # A new one only needs a name that begins with TestHeavy.
 HEAVY_TESTS  := ^Test(Heavy|ARunThatGetsANewScript|AnElasticTraining|TheOtherGroupsTrainOn|PySpyShows|ATrainingThat(LosesA|FailsBegins)
 HEAVY_TESTS  := $(HEAVY_TESTS)|PyTorchTrainsInAnImage|TrainingRecipesResume|TheRayRecipe|ALargeJobKeepsItsProcesses
