@@ -35,7 +35,11 @@ func OpenInMemory[V View](cfg Config, sm StateMachine[V], disk *InMemoryDisk, ne
 		return nil, err
 	}
 	m := newMember(cfg, disk.id, sm)
-	if err := m.start(parts{id: disk.id, address: disk.id, logs: memoryRaftLog{disk.log, disk.snaps}, stable: disk.log, snaps: disk.snaps, gate: net.join(disk.id, cfg.Profile)}); err != nil {
+	inMemory := parts{
+		id: disk.id, address: disk.id, gate: net.join(disk.id, cfg.Profile),
+		logs: memoryRaftLog{disk.log, disk.snaps}, stable: disk.log, snaps: disk.snaps,
+	}
+	if err := m.start(inMemory); err != nil {
 		net.leave(disk.id)
 		return nil, fmt.Errorf("open member in memory: %w", err)
 	}

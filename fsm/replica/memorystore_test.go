@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// hashicorp/raft would panic when it applies them.
+// hashicorp/raft deletes the whole log after a snapshot, and panics if it then has to apply one of the later entries.
 func TestALogInMemoryKeepsTheEntriesAfterAnInstalledSnapshot(t *testing.T) {
 	disk := NewInMemoryDisk("m1")
 	disk.snaps.newest = &memorySink{meta: raft.SnapshotMeta{Index: 2}}
