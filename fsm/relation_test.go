@@ -39,7 +39,7 @@ func listWordings() (all []wording) {
 
 func (w wording) start(t *testing.T, relation apiv1.Trainings) *scriptRun {
 	r := newRig(t)
-	r.bootAt(level.DeclaredTrainings)
+	r.bootAt(level.Verdicts)
 	r.join("n1", 8, 4)
 	r.join("n2", 8, 4)
 	spec := batchSpec()

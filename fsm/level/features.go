@@ -440,8 +440,8 @@ const (
 const (
 	// GPUDrains lets an operator drain and resume single GPUs of a node.
 	GPUDrains = 14
-	// DeclaredTrainings takes from a job's declaration whether its trainings are stages or the trials of a sweep.
-	DeclaredTrainings = 14
+	// Verdicts has the leader judge a job's trainings, by what its processes did and by what its owner has declared.
+	Verdicts = 14
 	// LostLocalCheckpoints holds a job whose only checkpoint was on nodes that it has lost.
 	LostLocalCheckpoints = 14
 	// WatchedRoleStarts takes no sign of a failed trainer for one of the trainer that has restarted in its place.

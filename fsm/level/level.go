@@ -93,6 +93,8 @@ var operationLevels = map[protoreflect.Name]uint32{
 
 	"resolve_dependencies": BoundedEntries,
 	"review_roles":         JobRoles,
+
+	"judge_attempt": Verdicts,
 }
 
 var fieldLevels = map[protoreflect.FullName]uint32{
@@ -775,7 +777,11 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.UpdateNodesRequest.resume_gpus": GPUDrains,
 	"muster.api.v1.Condition.drain":                GPUDrains,
 
-	"muster.api.v1.RecoveryPolicy.trainings": DeclaredTrainings,
+	"muster.api.v1.RecoveryPolicy.trainings":        Verdicts,
+	"muster.api.v1.JobSpec.script_names_checkpoint": Verdicts,
+	"muster.api.v1.BadOutput.step_id":               Verdicts,
+	"muster.log.v1.TaskReport.training_process":     Verdicts,
+	"muster.log.v1.TaskReport.hides_exits":          Verdicts,
 }
 
 func must(l *Ladder, err error) *Ladder {

@@ -12,7 +12,7 @@ import (
 const SweepHint = "; if its trainings do not build on each other, add the line #SBATCH --trainings=independent"
 
 // isSweep reports whether a job's trainings are independent. Only its owner can know that, so guess is asked only for a job that
-// was submitted below level.DeclaredTrainings.
+// was submitted below level.Verdicts.
 func isSweep(v *state.View, job uint32, guess func() bool) bool {
 	if declared := v.Job(job).Spec.Recovery.GetTrainings(); declared != apiv1.Trainings_TRAININGS_UNSPECIFIED {
 		return declared == apiv1.Trainings_TRAININGS_INDEPENDENT

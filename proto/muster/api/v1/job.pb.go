@@ -1669,7 +1669,7 @@ func (x NodeChange_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeChange_Cause.Descriptor instead.
 func (NodeChange_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49, 0}
 }
 
 // State is the result of the spare's checks and fetches.
@@ -1732,7 +1732,7 @@ func (x Warmth_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Warmth_State.Descriptor instead.
 func (Warmth_State) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54, 0}
 }
 
 // Remedy is what a restart changes.
@@ -1795,7 +1795,7 @@ func (x Diagnosis_Remedy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Diagnosis_Remedy.Descriptor instead.
 func (Diagnosis_Remedy) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97, 0}
 }
 
 // Kind says what was found.
@@ -1882,7 +1882,7 @@ func (x Evidence_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Evidence_Kind.Descriptor instead.
 func (Evidence_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98, 0}
 }
 
 // Result says how the check ended.
@@ -1941,7 +1941,7 @@ func (x PairAnswer_Result) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PairAnswer_Result.Descriptor instead.
 func (PairAnswer_Result) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{100, 0}
 }
 
 // Phase says what the job resumes from.
@@ -2000,7 +2000,7 @@ func (x CheckpointTrial_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CheckpointTrial_Phase.Descriptor instead.
 func (CheckpointTrial_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104, 0}
 }
 
 // Kind says what the job waits for.
@@ -2079,7 +2079,7 @@ func (x Intervention_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Intervention_Kind.Descriptor instead.
 func (Intervention_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{105, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107, 0}
 }
 
 // Cause says what bounds the attempt.
@@ -2146,7 +2146,7 @@ func (x TimeCap_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TimeCap_Cause.Descriptor instead.
 func (TimeCap_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108, 0}
 }
 
 // Kind says what was observed.
@@ -2241,7 +2241,7 @@ func (x AttemptWarning_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AttemptWarning_Kind.Descriptor instead.
 func (AttemptWarning_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{114, 0}
 }
 
 // RecoveryRule sets the action for one class of failures.
@@ -5166,9 +5166,11 @@ type JobSpec struct {
 	// Submits a job for each verified checkpoint (feature level 11).
 	Evaluation *EvaluationOptions `protobuf:"bytes,380,opt,name=evaluation,proto3" json:"evaluation,omitempty"`
 	// Roles of a batch job: one for each component, or one for a job without components. Empty for a job without roles (feature level 13).
-	Roles         []*JobRole `protobuf:"bytes,700,rep,name=roles,proto3" json:"roles,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Roles []*JobRole `protobuf:"bytes,700,rep,name=roles,proto3" json:"roles,omitempty"`
+	// The script uses a variable that names a checkpoint. The controller that takes a script sets it (feature level 14).
+	ScriptNamesCheckpoint *bool `protobuf:"varint,720,opt,name=script_names_checkpoint,json=scriptNamesCheckpoint,proto3,oneof" json:"script_names_checkpoint,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *JobSpec) Reset() {
@@ -5550,6 +5552,13 @@ func (x *JobSpec) GetRoles() []*JobRole {
 		return x.Roles
 	}
 	return nil
+}
+
+func (x *JobSpec) GetScriptNamesCheckpoint() bool {
+	if x != nil && x.ScriptNamesCheckpoint != nil {
+		return *x.ScriptNamesCheckpoint
+	}
+	return false
 }
 
 // EvaluationOptions say which job is submitted for a training's checkpoints, and for which of them.
@@ -7370,7 +7379,15 @@ type Attempt struct {
 	// Its roles; unset until it starts, and for a job without roles (feature level 13).
 	Roles *AttemptRoles `protobuf:"bytes,700,opt,name=roles,proto3" json:"roles,omitempty"`
 	// The spares that it has swapped for others; unset if there are none (feature level 13).
-	SpareSwaps    *SpareSwaps `protobuf:"bytes,710,opt,name=spare_swaps,json=spareSwaps,proto3" json:"spare_swaps,omitempty"`
+	SpareSwaps *SpareSwaps `protobuf:"bytes,710,opt,name=spare_swaps,json=spareSwaps,proto3" json:"spare_swaps,omitempty"`
+	// The processes that have provably trained, in the order of their first reports; at most 128 (feature level 14).
+	TrainingProcesses []*TrainingProcess `protobuf:"bytes,720,rep,name=training_processes,json=trainingProcesses,proto3" json:"training_processes,omitempty"`
+	// Its first node cannot see the exit status of processes other than tasks (feature level 14).
+	HidesExits bool `protobuf:"varint,721,opt,name=hides_exits,json=hidesExits,proto3" json:"hides_exits,omitempty"`
+	// It waits for the leader's verdict: its script has exited with 0, or its nodes have confirmed their cleanup (feature level 14).
+	AwaitsVerdict bool `protobuf:"varint,722,opt,name=awaits_verdict,json=awaitsVerdict,proto3" json:"awaits_verdict,omitempty"`
+	// The leader's latest verdict on its trainings; unset if there is none (feature level 14).
+	Verdict       *Verdict `protobuf:"bytes,723,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7917,6 +7934,326 @@ func (x *Attempt) GetSpareSwaps() *SpareSwaps {
 	return nil
 }
 
+func (x *Attempt) GetTrainingProcesses() []*TrainingProcess {
+	if x != nil {
+		return x.TrainingProcesses
+	}
+	return nil
+}
+
+func (x *Attempt) GetHidesExits() bool {
+	if x != nil {
+		return x.HidesExits
+	}
+	return false
+}
+
+func (x *Attempt) GetAwaitsVerdict() bool {
+	if x != nil {
+		return x.AwaitsVerdict
+	}
+	return false
+}
+
+func (x *Attempt) GetVerdict() *Verdict {
+	if x != nil {
+		return x.Verdict
+	}
+	return nil
+}
+
+// TrainingProcess is what a node has seen of a process that has written saves, heartbeats, or the steps in the output.
+type TrainingProcess struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Chosen by the node. A later report with the same id replaces this one.
+	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Node number. Set by the controllers.
+	Node uint32 `protobuf:"varint,2,opt,name=node,proto3" json:"node,omitempty"`
+	// The job step to which it belongs.
+	StepId uint32 `protobuf:"varint,3,opt,name=step_id,json=stepId,proto3" json:"step_id,omitempty"`
+	// Process id; 0 if the node cannot tell which of the step's processes it was.
+	Pid uint32 `protobuf:"varint,4,opt,name=pid,proto3" json:"pid,omitempty"`
+	// When it started.
+	StartTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	// When it exited; unset while it runs.
+	EndTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=end_time,json=endTime,proto3" json:"end_time,omitempty"`
+	// The earliest time at which it can have written its last step or save.
+	LastSignTime *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_sign_time,json=lastSignTime,proto3" json:"last_sign_time,omitempty"`
+	// Its code and signal; unset if they are unknown.
+	Exit *TaskExit `protobuf:"bytes,8,opt,name=exit,proto3" json:"exit,omitempty"`
+	// It is a task of its step, so the step's exits include its own.
+	IsTask bool `protobuf:"varint,9,opt,name=is_task,json=isTask,proto3" json:"is_task,omitempty"`
+	// The first global step that it has reported; 0 if none is known.
+	FirstStep uint64 `protobuf:"varint,10,opt,name=first_step,json=firstStep,proto3" json:"first_step,omitempty"`
+	// How far its steps have come; unset if it has reported none.
+	Reached *TrainingEnd `protobuf:"bytes,11,opt,name=reached,proto3" json:"reached,omitempty"`
+	// Hash of the directory in which it has saved; 0 if this record is about its steps.
+	Directory uint64 `protobuf:"fixed64,12,opt,name=directory,proto3" json:"directory,omitempty"`
+	// The output has shown an uncaught error between the training before it and its own steps.
+	FollowsError  bool `protobuf:"varint,13,opt,name=follows_error,json=followsError,proto3" json:"follows_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrainingProcess) Reset() {
+	*x = TrainingProcess{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrainingProcess) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrainingProcess) ProtoMessage() {}
+
+func (x *TrainingProcess) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrainingProcess.ProtoReflect.Descriptor instead.
+func (*TrainingProcess) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *TrainingProcess) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *TrainingProcess) GetNode() uint32 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *TrainingProcess) GetStepId() uint32 {
+	if x != nil {
+		return x.StepId
+	}
+	return 0
+}
+
+func (x *TrainingProcess) GetPid() uint32 {
+	if x != nil {
+		return x.Pid
+	}
+	return 0
+}
+
+func (x *TrainingProcess) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+func (x *TrainingProcess) GetEndTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndTime
+	}
+	return nil
+}
+
+func (x *TrainingProcess) GetLastSignTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastSignTime
+	}
+	return nil
+}
+
+func (x *TrainingProcess) GetExit() *TaskExit {
+	if x != nil {
+		return x.Exit
+	}
+	return nil
+}
+
+func (x *TrainingProcess) GetIsTask() bool {
+	if x != nil {
+		return x.IsTask
+	}
+	return false
+}
+
+func (x *TrainingProcess) GetFirstStep() uint64 {
+	if x != nil {
+		return x.FirstStep
+	}
+	return 0
+}
+
+func (x *TrainingProcess) GetReached() *TrainingEnd {
+	if x != nil {
+		return x.Reached
+	}
+	return nil
+}
+
+func (x *TrainingProcess) GetDirectory() uint64 {
+	if x != nil {
+		return x.Directory
+	}
+	return 0
+}
+
+func (x *TrainingProcess) GetFollowsError() bool {
+	if x != nil {
+		return x.FollowsError
+	}
+	return false
+}
+
+// Verdict is what the leader has concluded from a job's trainings.
+type Verdict struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the rule that has ended the attempt, or has warned; empty if none has.
+	Rule string `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
+	// Each training of the job has ended well.
+	HasFinished bool `protobuf:"varint,2,opt,name=has_finished,json=hasFinished,proto3" json:"has_finished,omitempty"`
+	// Only an unknown exit status leaves open whether each has.
+	MayHaveFinished bool `protobuf:"varint,3,opt,name=may_have_finished,json=mayHaveFinished,proto3" json:"may_have_finished,omitempty"`
+	// Some trials of a sweep keep failing, and all others have ended well.
+	HasGivenUp bool `protobuf:"varint,4,opt,name=has_given_up,json=hasGivenUp,proto3" json:"has_given_up,omitempty"`
+	// The job has shown more than one training.
+	HasSeveral bool `protobuf:"varint,5,opt,name=has_several,json=hasSeveral,proto3" json:"has_several,omitempty"`
+	// Two of its trainings have run in the same step, which gets only one checkpoint.
+	SharesStep bool `protobuf:"varint,6,opt,name=shares_step,json=sharesStep,proto3" json:"shares_step,omitempty"`
+	// The attempt's resume point is of a training that has ended well.
+	ResumesFinished bool `protobuf:"varint,7,opt,name=resumes_finished,json=resumesFinished,proto3" json:"resumes_finished,omitempty"`
+	// The job that the script has submitted to continue its run; 0 if there is none.
+	SuccessorJobId uint32 `protobuf:"varint,8,opt,name=successor_job_id,json=successorJobId,proto3" json:"successor_job_id,omitempty"`
+	// The srun whose training has crashed; unset if there is none.
+	CrashedStepId *uint32 `protobuf:"varint,9,opt,name=crashed_step_id,json=crashedStepId,proto3,oneof" json:"crashed_step_id,omitempty"`
+	// Hashes of the directories of the trainings that have diverged in this attempt.
+	DivergedDirectories []uint64 `protobuf:"fixed64,10,rep,packed,name=diverged_directories,json=divergedDirectories,proto3" json:"diverged_directories,omitempty"`
+	// Why the job must not start again without a person; empty if it may.
+	HoldMessage   string `protobuf:"bytes,11,opt,name=hold_message,json=holdMessage,proto3" json:"hold_message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Verdict) Reset() {
+	*x = Verdict{}
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Verdict) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Verdict) ProtoMessage() {}
+
+func (x *Verdict) ProtoReflect() protoreflect.Message {
+	lazyproto.Load()
+	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
+func (*Verdict) Descriptor() ([]byte, []int) {
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *Verdict) GetRule() string {
+	if x != nil {
+		return x.Rule
+	}
+	return ""
+}
+
+func (x *Verdict) GetHasFinished() bool {
+	if x != nil {
+		return x.HasFinished
+	}
+	return false
+}
+
+func (x *Verdict) GetMayHaveFinished() bool {
+	if x != nil {
+		return x.MayHaveFinished
+	}
+	return false
+}
+
+func (x *Verdict) GetHasGivenUp() bool {
+	if x != nil {
+		return x.HasGivenUp
+	}
+	return false
+}
+
+func (x *Verdict) GetHasSeveral() bool {
+	if x != nil {
+		return x.HasSeveral
+	}
+	return false
+}
+
+func (x *Verdict) GetSharesStep() bool {
+	if x != nil {
+		return x.SharesStep
+	}
+	return false
+}
+
+func (x *Verdict) GetResumesFinished() bool {
+	if x != nil {
+		return x.ResumesFinished
+	}
+	return false
+}
+
+func (x *Verdict) GetSuccessorJobId() uint32 {
+	if x != nil {
+		return x.SuccessorJobId
+	}
+	return 0
+}
+
+func (x *Verdict) GetCrashedStepId() uint32 {
+	if x != nil && x.CrashedStepId != nil {
+		return *x.CrashedStepId
+	}
+	return 0
+}
+
+func (x *Verdict) GetDivergedDirectories() []uint64 {
+	if x != nil {
+		return x.DivergedDirectories
+	}
+	return nil
+}
+
+func (x *Verdict) GetHoldMessage() string {
+	if x != nil {
+		return x.HoldMessage
+	}
+	return ""
+}
+
 // Observations is what the leader has found by comparing the nodes of a running attempt.
 type Observations struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7932,7 +8269,7 @@ type Observations struct {
 
 func (x *Observations) Reset() {
 	*x = Observations{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7945,7 +8282,7 @@ func (*Observations) ProtoMessage() {}
 
 func (x *Observations) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[41]
+	mi := &file_muster_api_v1_job_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7958,7 +8295,7 @@ func (x *Observations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Observations.ProtoReflect.Descriptor instead.
 func (*Observations) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Observations) GetTime() *timestamppb.Timestamp {
@@ -7997,7 +8334,7 @@ type Straggler struct {
 
 func (x *Straggler) Reset() {
 	*x = Straggler{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8010,7 +8347,7 @@ func (*Straggler) ProtoMessage() {}
 
 func (x *Straggler) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[42]
+	mi := &file_muster_api_v1_job_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8023,7 +8360,7 @@ func (x *Straggler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Straggler.ProtoReflect.Descriptor instead.
 func (*Straggler) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{42}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Straggler) GetNode() string {
@@ -8070,7 +8407,7 @@ type NodeMembership struct {
 
 func (x *NodeMembership) Reset() {
 	*x = NodeMembership{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8083,7 +8420,7 @@ func (*NodeMembership) ProtoMessage() {}
 
 func (x *NodeMembership) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[43]
+	mi := &file_muster_api_v1_job_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8096,7 +8433,7 @@ func (x *NodeMembership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeMembership.ProtoReflect.Descriptor instead.
 func (*NodeMembership) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{43}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NodeMembership) GetGeneration() uint32 {
@@ -8161,7 +8498,7 @@ type ReportedNode struct {
 
 func (x *ReportedNode) Reset() {
 	*x = ReportedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8174,7 +8511,7 @@ func (*ReportedNode) ProtoMessage() {}
 
 func (x *ReportedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[44]
+	mi := &file_muster_api_v1_job_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8187,7 +8524,7 @@ func (x *ReportedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportedNode.ProtoReflect.Descriptor instead.
 func (*ReportedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{44}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReportedNode) GetNode() uint32 {
@@ -8219,7 +8556,7 @@ type JoinedNode struct {
 
 func (x *JoinedNode) Reset() {
 	*x = JoinedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8232,7 +8569,7 @@ func (*JoinedNode) ProtoMessage() {}
 
 func (x *JoinedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[45]
+	mi := &file_muster_api_v1_job_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8245,7 +8582,7 @@ func (x *JoinedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinedNode.ProtoReflect.Descriptor instead.
 func (*JoinedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{45}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *JoinedNode) GetNode() uint32 {
@@ -8282,7 +8619,7 @@ type DrainDeadline struct {
 
 func (x *DrainDeadline) Reset() {
 	*x = DrainDeadline{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8295,7 +8632,7 @@ func (*DrainDeadline) ProtoMessage() {}
 
 func (x *DrainDeadline) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[46]
+	mi := &file_muster_api_v1_job_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8308,7 +8645,7 @@ func (x *DrainDeadline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainDeadline.ProtoReflect.Descriptor instead.
 func (*DrainDeadline) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{46}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DrainDeadline) GetNode() uint32 {
@@ -8358,7 +8695,7 @@ type NodeChange struct {
 
 func (x *NodeChange) Reset() {
 	*x = NodeChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8371,7 +8708,7 @@ func (*NodeChange) ProtoMessage() {}
 
 func (x *NodeChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[47]
+	mi := &file_muster_api_v1_job_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8384,7 +8721,7 @@ func (x *NodeChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeChange.ProtoReflect.Descriptor instead.
 func (*NodeChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{47}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *NodeChange) GetCause() NodeChange_Cause {
@@ -8488,7 +8825,7 @@ type ReleasedResources struct {
 
 func (x *ReleasedResources) Reset() {
 	*x = ReleasedResources{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8501,7 +8838,7 @@ func (*ReleasedResources) ProtoMessage() {}
 
 func (x *ReleasedResources) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[48]
+	mi := &file_muster_api_v1_job_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8514,7 +8851,7 @@ func (x *ReleasedResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleasedResources.ProtoReflect.Descriptor instead.
 func (*ReleasedResources) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{48}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReleasedResources) GetNodes() uint32 {
@@ -8565,7 +8902,7 @@ type InfrastructureFault struct {
 
 func (x *InfrastructureFault) Reset() {
 	*x = InfrastructureFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8578,7 +8915,7 @@ func (*InfrastructureFault) ProtoMessage() {}
 
 func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[49]
+	mi := &file_muster_api_v1_job_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8591,7 +8928,7 @@ func (x *InfrastructureFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfrastructureFault.ProtoReflect.Descriptor instead.
 func (*InfrastructureFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{49}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *InfrastructureFault) GetKind() InfrastructureFaultKind {
@@ -8646,7 +8983,7 @@ type UnpreparedNode struct {
 
 func (x *UnpreparedNode) Reset() {
 	*x = UnpreparedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8659,7 +8996,7 @@ func (*UnpreparedNode) ProtoMessage() {}
 
 func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[50]
+	mi := &file_muster_api_v1_job_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8672,7 +9009,7 @@ func (x *UnpreparedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpreparedNode.ProtoReflect.Descriptor instead.
 func (*UnpreparedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{50}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UnpreparedNode) GetNode() uint32 {
@@ -8733,7 +9070,7 @@ type Leftover struct {
 
 func (x *Leftover) Reset() {
 	*x = Leftover{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8746,7 +9083,7 @@ func (*Leftover) ProtoMessage() {}
 
 func (x *Leftover) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[51]
+	mi := &file_muster_api_v1_job_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8759,7 +9096,7 @@ func (x *Leftover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leftover.ProtoReflect.Descriptor instead.
 func (*Leftover) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{51}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Leftover) GetNode() uint32 {
@@ -8847,7 +9184,7 @@ type Warmth struct {
 
 func (x *Warmth) Reset() {
 	*x = Warmth{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8860,7 +9197,7 @@ func (*Warmth) ProtoMessage() {}
 
 func (x *Warmth) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[52]
+	mi := &file_muster_api_v1_job_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8873,7 +9210,7 @@ func (x *Warmth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Warmth.ProtoReflect.Descriptor instead.
 func (*Warmth) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{52}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Warmth) GetState() Warmth_State {
@@ -8910,7 +9247,7 @@ type SpareSwaps struct {
 
 func (x *SpareSwaps) Reset() {
 	*x = SpareSwaps{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8923,7 +9260,7 @@ func (*SpareSwaps) ProtoMessage() {}
 
 func (x *SpareSwaps) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[53]
+	mi := &file_muster_api_v1_job_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8936,7 +9273,7 @@ func (x *SpareSwaps) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpareSwaps.ProtoReflect.Descriptor instead.
 func (*SpareSwaps) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{53}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SpareSwaps) GetRejected() []*Leftover {
@@ -8969,7 +9306,7 @@ type SubmitJobsRequest struct {
 
 func (x *SubmitJobsRequest) Reset() {
 	*x = SubmitJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8982,7 +9319,7 @@ func (*SubmitJobsRequest) ProtoMessage() {}
 
 func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[54]
+	mi := &file_muster_api_v1_job_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8995,7 +9332,7 @@ func (x *SubmitJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsRequest.ProtoReflect.Descriptor instead.
 func (*SubmitJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{54}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SubmitJobsRequest) GetRequestId() string {
@@ -9053,7 +9390,7 @@ type JobSubmission struct {
 
 func (x *JobSubmission) Reset() {
 	*x = JobSubmission{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9066,7 +9403,7 @@ func (*JobSubmission) ProtoMessage() {}
 
 func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[55]
+	mi := &file_muster_api_v1_job_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9079,7 +9416,7 @@ func (x *JobSubmission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSubmission.ProtoReflect.Descriptor instead.
 func (*JobSubmission) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{55}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *JobSubmission) GetSpec() *JobSpec {
@@ -9165,7 +9502,7 @@ type SubmitJobsResponse struct {
 
 func (x *SubmitJobsResponse) Reset() {
 	*x = SubmitJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9178,7 +9515,7 @@ func (*SubmitJobsResponse) ProtoMessage() {}
 
 func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[56]
+	mi := &file_muster_api_v1_job_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9191,7 +9528,7 @@ func (x *SubmitJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobsResponse.ProtoReflect.Descriptor instead.
 func (*SubmitJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{56}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SubmitJobsResponse) GetResults() []*SubmitResult {
@@ -9226,7 +9563,7 @@ type SubmitResult struct {
 
 func (x *SubmitResult) Reset() {
 	*x = SubmitResult{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9239,7 +9576,7 @@ func (*SubmitResult) ProtoMessage() {}
 
 func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[57]
+	mi := &file_muster_api_v1_job_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9252,7 +9589,7 @@ func (x *SubmitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitResult.ProtoReflect.Descriptor instead.
 func (*SubmitResult) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{57}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SubmitResult) GetJobId() uint32 {
@@ -9315,7 +9652,7 @@ type CancelJobsRequest struct {
 
 func (x *CancelJobsRequest) Reset() {
 	*x = CancelJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9328,7 +9665,7 @@ func (*CancelJobsRequest) ProtoMessage() {}
 
 func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[58]
+	mi := &file_muster_api_v1_job_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9341,7 +9678,7 @@ func (x *CancelJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{58}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CancelJobsRequest) GetRequestId() string {
@@ -9429,7 +9766,7 @@ type CancelJobsResponse struct {
 
 func (x *CancelJobsResponse) Reset() {
 	*x = CancelJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9442,7 +9779,7 @@ func (*CancelJobsResponse) ProtoMessage() {}
 
 func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[59]
+	mi := &file_muster_api_v1_job_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9455,7 +9792,7 @@ func (x *CancelJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobsResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{59}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CancelJobsResponse) GetJobIds() []uint32 {
@@ -9492,7 +9829,7 @@ type ArrayElements struct {
 
 func (x *ArrayElements) Reset() {
 	*x = ArrayElements{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9505,7 +9842,7 @@ func (*ArrayElements) ProtoMessage() {}
 
 func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[60]
+	mi := &file_muster_api_v1_job_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9518,7 +9855,7 @@ func (x *ArrayElements) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArrayElements.ProtoReflect.Descriptor instead.
 func (*ArrayElements) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{60}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ArrayElements) GetJobId() uint32 {
@@ -9566,7 +9903,7 @@ type JobFilter struct {
 
 func (x *JobFilter) Reset() {
 	*x = JobFilter{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9579,7 +9916,7 @@ func (*JobFilter) ProtoMessage() {}
 
 func (x *JobFilter) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[61]
+	mi := &file_muster_api_v1_job_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9592,7 +9929,7 @@ func (x *JobFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFilter.ProtoReflect.Descriptor instead.
 func (*JobFilter) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{61}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *JobFilter) GetJobIds() []uint32 {
@@ -9724,7 +10061,7 @@ type UpdateJobRequest struct {
 
 func (x *UpdateJobRequest) Reset() {
 	*x = UpdateJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9737,7 +10074,7 @@ func (*UpdateJobRequest) ProtoMessage() {}
 
 func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[62]
+	mi := &file_muster_api_v1_job_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9750,7 +10087,7 @@ func (x *UpdateJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobRequest.ProtoReflect.Descriptor instead.
 func (*UpdateJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{62}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *UpdateJobRequest) GetRequestId() string {
@@ -10235,7 +10572,7 @@ type JobEdit struct {
 
 func (x *JobEdit) Reset() {
 	*x = JobEdit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10248,7 +10585,7 @@ func (*JobEdit) ProtoMessage() {}
 
 func (x *JobEdit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[63]
+	mi := &file_muster_api_v1_job_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10261,7 +10598,7 @@ func (x *JobEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobEdit.ProtoReflect.Descriptor instead.
 func (*JobEdit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{63}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *JobEdit) GetFields() []string {
@@ -10294,7 +10631,7 @@ type JobResize struct {
 
 func (x *JobResize) Reset() {
 	*x = JobResize{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10307,7 +10644,7 @@ func (*JobResize) ProtoMessage() {}
 
 func (x *JobResize) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[64]
+	mi := &file_muster_api_v1_job_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10320,7 +10657,7 @@ func (x *JobResize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobResize.ProtoReflect.Descriptor instead.
 func (*JobResize) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{64}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *JobResize) GetNodes() uint32 {
@@ -10360,7 +10697,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10373,7 +10710,7 @@ func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[65]
+	mi := &file_muster_api_v1_job_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10386,7 +10723,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{65}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *NodeReport) GetNodes() []string {
@@ -10447,7 +10784,7 @@ type RestartRequest struct {
 
 func (x *RestartRequest) Reset() {
 	*x = RestartRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10460,7 +10797,7 @@ func (*RestartRequest) ProtoMessage() {}
 
 func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[66]
+	mi := &file_muster_api_v1_job_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10473,7 +10810,7 @@ func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartRequest.ProtoReflect.Descriptor instead.
 func (*RestartRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{66}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RestartRequest) GetScript() []byte {
@@ -10578,7 +10915,7 @@ type ScriptArguments struct {
 
 func (x *ScriptArguments) Reset() {
 	*x = ScriptArguments{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10591,7 +10928,7 @@ func (*ScriptArguments) ProtoMessage() {}
 
 func (x *ScriptArguments) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[67]
+	mi := &file_muster_api_v1_job_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10604,7 +10941,7 @@ func (x *ScriptArguments) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScriptArguments.ProtoReflect.Descriptor instead.
 func (*ScriptArguments) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{67}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ScriptArguments) GetArgs() []string {
@@ -10635,7 +10972,7 @@ type RequestedRestart struct {
 
 func (x *RequestedRestart) Reset() {
 	*x = RequestedRestart{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10648,7 +10985,7 @@ func (*RequestedRestart) ProtoMessage() {}
 
 func (x *RequestedRestart) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[68]
+	mi := &file_muster_api_v1_job_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10661,7 +10998,7 @@ func (x *RequestedRestart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestedRestart.ProtoReflect.Descriptor instead.
 func (*RequestedRestart) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{68}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RequestedRestart) GetPending() *RestartRequest {
@@ -10719,7 +11056,7 @@ type StepTimeLimit struct {
 
 func (x *StepTimeLimit) Reset() {
 	*x = StepTimeLimit{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10732,7 +11069,7 @@ func (*StepTimeLimit) ProtoMessage() {}
 
 func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[69]
+	mi := &file_muster_api_v1_job_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10745,7 +11082,7 @@ func (x *StepTimeLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepTimeLimit.ProtoReflect.Descriptor instead.
 func (*StepTimeLimit) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{69}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *StepTimeLimit) GetStepId() uint32 {
@@ -10775,7 +11112,7 @@ type DependencyChange struct {
 
 func (x *DependencyChange) Reset() {
 	*x = DependencyChange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10788,7 +11125,7 @@ func (*DependencyChange) ProtoMessage() {}
 
 func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[70]
+	mi := &file_muster_api_v1_job_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10801,7 +11138,7 @@ func (x *DependencyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DependencyChange.ProtoReflect.Descriptor instead.
 func (*DependencyChange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{70}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DependencyChange) GetDependencies() []*Dependency {
@@ -10831,7 +11168,7 @@ type UpdateJobResponse struct {
 
 func (x *UpdateJobResponse) Reset() {
 	*x = UpdateJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10844,7 +11181,7 @@ func (*UpdateJobResponse) ProtoMessage() {}
 
 func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[71]
+	mi := &file_muster_api_v1_job_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10857,7 +11194,7 @@ func (x *UpdateJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobResponse.ProtoReflect.Descriptor instead.
 func (*UpdateJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{71}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *UpdateJobResponse) GetRefusals() []*ErrorDetail {
@@ -10889,7 +11226,7 @@ type GetJobRequest struct {
 
 func (x *GetJobRequest) Reset() {
 	*x = GetJobRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10902,7 +11239,7 @@ func (*GetJobRequest) ProtoMessage() {}
 
 func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[72]
+	mi := &file_muster_api_v1_job_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10915,7 +11252,7 @@ func (x *GetJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobRequest.ProtoReflect.Descriptor instead.
 func (*GetJobRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{72}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *GetJobRequest) GetJobId() uint32 {
@@ -10960,7 +11297,7 @@ type GetJobResponse struct {
 
 func (x *GetJobResponse) Reset() {
 	*x = GetJobResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[73]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10973,7 +11310,7 @@ func (*GetJobResponse) ProtoMessage() {}
 
 func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[73]
+	mi := &file_muster_api_v1_job_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10986,7 +11323,7 @@ func (x *GetJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetJobResponse.ProtoReflect.Descriptor instead.
 func (*GetJobResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{73}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *GetJobResponse) GetJob() *Job {
@@ -11063,7 +11400,7 @@ type NodeShare struct {
 
 func (x *NodeShare) Reset() {
 	*x = NodeShare{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[74]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11076,7 +11413,7 @@ func (*NodeShare) ProtoMessage() {}
 
 func (x *NodeShare) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[74]
+	mi := &file_muster_api_v1_job_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11089,7 +11426,7 @@ func (x *NodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeShare.ProtoReflect.Descriptor instead.
 func (*NodeShare) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{74}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *NodeShare) GetNode() string {
@@ -11192,7 +11529,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[75]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11205,7 +11542,7 @@ func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[75]
+	mi := &file_muster_api_v1_job_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11218,7 +11555,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{75}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListJobsRequest) GetFilter() *JobFilter {
@@ -11287,7 +11624,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[76]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11300,7 +11637,7 @@ func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[76]
+	mi := &file_muster_api_v1_job_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11313,7 +11650,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{76}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ListJobsResponse) GetJobs() []*Job {
@@ -11358,7 +11695,7 @@ type WatchJobsRequest struct {
 
 func (x *WatchJobsRequest) Reset() {
 	*x = WatchJobsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[77]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11371,7 +11708,7 @@ func (*WatchJobsRequest) ProtoMessage() {}
 
 func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[77]
+	mi := &file_muster_api_v1_job_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11384,7 +11721,7 @@ func (x *WatchJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsRequest.ProtoReflect.Descriptor instead.
 func (*WatchJobsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{77}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *WatchJobsRequest) GetFilter() *JobFilter {
@@ -11421,7 +11758,7 @@ type WatchJobsResponse struct {
 
 func (x *WatchJobsResponse) Reset() {
 	*x = WatchJobsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[78]
+	mi := &file_muster_api_v1_job_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11434,7 +11771,7 @@ func (*WatchJobsResponse) ProtoMessage() {}
 
 func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[78]
+	mi := &file_muster_api_v1_job_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11447,7 +11784,7 @@ func (x *WatchJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchJobsResponse.ProtoReflect.Descriptor instead.
 func (*WatchJobsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{78}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *WatchJobsResponse) GetJobs() []*Job {
@@ -11535,7 +11872,7 @@ type StepSpec struct {
 
 func (x *StepSpec) Reset() {
 	*x = StepSpec{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[79]
+	mi := &file_muster_api_v1_job_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11548,7 +11885,7 @@ func (*StepSpec) ProtoMessage() {}
 
 func (x *StepSpec) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[79]
+	mi := &file_muster_api_v1_job_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11561,7 +11898,7 @@ func (x *StepSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepSpec.ProtoReflect.Descriptor instead.
 func (*StepSpec) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{79}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *StepSpec) GetName() string {
@@ -11710,7 +12047,7 @@ type StepGroup struct {
 
 func (x *StepGroup) Reset() {
 	*x = StepGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[80]
+	mi := &file_muster_api_v1_job_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11723,7 +12060,7 @@ func (*StepGroup) ProtoMessage() {}
 
 func (x *StepGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[80]
+	mi := &file_muster_api_v1_job_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11736,7 +12073,7 @@ func (x *StepGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepGroup.ProtoReflect.Descriptor instead.
 func (*StepGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{80}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *StepGroup) GetIndex() uint32 {
@@ -11776,7 +12113,7 @@ type StepUsage struct {
 
 func (x *StepUsage) Reset() {
 	*x = StepUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[81]
+	mi := &file_muster_api_v1_job_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11789,7 +12126,7 @@ func (*StepUsage) ProtoMessage() {}
 
 func (x *StepUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[81]
+	mi := &file_muster_api_v1_job_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11802,7 +12139,7 @@ func (x *StepUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepUsage.ProtoReflect.Descriptor instead.
 func (*StepUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{81}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *StepUsage) GetTasks() uint32 {
@@ -11932,14 +12269,16 @@ type Step struct {
 	EndOrderTime *timestamppb.Timestamp `protobuf:"bytes,501,opt,name=end_order_time,json=endOrderTime,proto3" json:"end_order_time,omitempty"`
 	// The part of Attempt.suspension during which it ran, with only the times. Unset for the batch script, which has all of it (feature
 	// level 13).
-	Suspension    *Suspension `protobuf:"bytes,502,opt,name=suspension,proto3" json:"suspension,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Suspension *Suspension `protobuf:"bytes,502,opt,name=suspension,proto3" json:"suspension,omitempty"`
+	// Set by a verdict if it has trained: the hash of the directory of its last save, or 0 if it has not saved (feature level 14).
+	TrainingDirectory *uint64 `protobuf:"fixed64,503,opt,name=training_directory,json=trainingDirectory,proto3,oneof" json:"training_directory,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[82]
+	mi := &file_muster_api_v1_job_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11952,7 +12291,7 @@ func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[82]
+	mi := &file_muster_api_v1_job_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11965,7 +12304,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{82}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Step) GetJobId() uint32 {
@@ -12213,6 +12552,13 @@ func (x *Step) GetSuspension() *Suspension {
 	return nil
 }
 
+func (x *Step) GetTrainingDirectory() uint64 {
+	if x != nil && x.TrainingDirectory != nil {
+		return *x.TrainingDirectory
+	}
+	return 0
+}
+
 // CreateStepRequest creates a step in a running job.
 type CreateStepRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -12234,7 +12580,7 @@ type CreateStepRequest struct {
 
 func (x *CreateStepRequest) Reset() {
 	*x = CreateStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[83]
+	mi := &file_muster_api_v1_job_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12247,7 +12593,7 @@ func (*CreateStepRequest) ProtoMessage() {}
 
 func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[83]
+	mi := &file_muster_api_v1_job_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12260,7 +12606,7 @@ func (x *CreateStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepRequest.ProtoReflect.Descriptor instead.
 func (*CreateStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{83}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *CreateStepRequest) GetRequestId() string {
@@ -12322,7 +12668,7 @@ type CreateStepResponse struct {
 
 func (x *CreateStepResponse) Reset() {
 	*x = CreateStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[84]
+	mi := &file_muster_api_v1_job_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12335,7 +12681,7 @@ func (*CreateStepResponse) ProtoMessage() {}
 
 func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[84]
+	mi := &file_muster_api_v1_job_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12348,7 +12694,7 @@ func (x *CreateStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStepResponse.ProtoReflect.Descriptor instead.
 func (*CreateStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{84}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *CreateStepResponse) GetStep() *Step {
@@ -12406,7 +12752,7 @@ type GetStepRequest struct {
 
 func (x *GetStepRequest) Reset() {
 	*x = GetStepRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[85]
+	mi := &file_muster_api_v1_job_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12419,7 +12765,7 @@ func (*GetStepRequest) ProtoMessage() {}
 
 func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[85]
+	mi := &file_muster_api_v1_job_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12432,7 +12778,7 @@ func (x *GetStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepRequest.ProtoReflect.Descriptor instead.
 func (*GetStepRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{85}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GetStepRequest) GetJobId() uint32 {
@@ -12510,7 +12856,7 @@ type GetStepResponse struct {
 
 func (x *GetStepResponse) Reset() {
 	*x = GetStepResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[86]
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12523,7 +12869,7 @@ func (*GetStepResponse) ProtoMessage() {}
 
 func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[86]
+	mi := &file_muster_api_v1_job_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12536,7 +12882,7 @@ func (x *GetStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStepResponse.ProtoReflect.Descriptor instead.
 func (*GetStepResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{86}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *GetStepResponse) GetStep() *Step {
@@ -12592,7 +12938,7 @@ type PublishOutputsRequest struct {
 
 func (x *PublishOutputsRequest) Reset() {
 	*x = PublishOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[87]
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12605,7 +12951,7 @@ func (*PublishOutputsRequest) ProtoMessage() {}
 
 func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[87]
+	mi := &file_muster_api_v1_job_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12618,7 +12964,7 @@ func (x *PublishOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsRequest.ProtoReflect.Descriptor instead.
 func (*PublishOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{87}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *PublishOutputsRequest) GetRequestId() string {
@@ -12660,7 +13006,7 @@ type PublishOutputsResponse struct {
 
 func (x *PublishOutputsResponse) Reset() {
 	*x = PublishOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12673,7 +13019,7 @@ func (*PublishOutputsResponse) ProtoMessage() {}
 
 func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[88]
+	mi := &file_muster_api_v1_job_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12686,7 +13032,7 @@ func (x *PublishOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputsResponse.ProtoReflect.Descriptor instead.
 func (*PublishOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{88}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *PublishOutputsResponse) GetRevision() *Revision {
@@ -12713,7 +13059,7 @@ type GetOutputsRequest struct {
 
 func (x *GetOutputsRequest) Reset() {
 	*x = GetOutputsRequest{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12726,7 +13072,7 @@ func (*GetOutputsRequest) ProtoMessage() {}
 
 func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[89]
+	mi := &file_muster_api_v1_job_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12739,7 +13085,7 @@ func (x *GetOutputsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsRequest.ProtoReflect.Descriptor instead.
 func (*GetOutputsRequest) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{89}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetOutputsRequest) GetJobId() uint32 {
@@ -12785,7 +13131,7 @@ type GetOutputsResponse struct {
 
 func (x *GetOutputsResponse) Reset() {
 	*x = GetOutputsResponse{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12798,7 +13144,7 @@ func (*GetOutputsResponse) ProtoMessage() {}
 
 func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[90]
+	mi := &file_muster_api_v1_job_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12811,7 +13157,7 @@ func (x *GetOutputsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOutputsResponse.ProtoReflect.Descriptor instead.
 func (*GetOutputsResponse) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{90}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GetOutputsResponse) GetJson() []byte {
@@ -12855,7 +13201,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12868,7 +13214,7 @@ func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[91]
+	mi := &file_muster_api_v1_job_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12881,7 +13227,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{91}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Suspension) GetSince() *timestamppb.Timestamp {
@@ -12932,7 +13278,7 @@ type JobStorage struct {
 
 func (x *JobStorage) Reset() {
 	*x = JobStorage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	mi := &file_muster_api_v1_job_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12945,7 +13291,7 @@ func (*JobStorage) ProtoMessage() {}
 
 func (x *JobStorage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[92]
+	mi := &file_muster_api_v1_job_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12958,7 +13304,7 @@ func (x *JobStorage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobStorage.ProtoReflect.Descriptor instead.
 func (*JobStorage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{92}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *JobStorage) GetMounts() []string {
@@ -12992,7 +13338,7 @@ type StorageFault struct {
 
 func (x *StorageFault) Reset() {
 	*x = StorageFault{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	mi := &file_muster_api_v1_job_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13005,7 +13351,7 @@ func (*StorageFault) ProtoMessage() {}
 
 func (x *StorageFault) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[93]
+	mi := &file_muster_api_v1_job_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13018,7 +13364,7 @@ func (x *StorageFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StorageFault.ProtoReflect.Descriptor instead.
 func (*StorageFault) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{93}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *StorageFault) GetCode() string {
@@ -13064,7 +13410,7 @@ type PreemptionTimes struct {
 
 func (x *PreemptionTimes) Reset() {
 	*x = PreemptionTimes{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[94]
+	mi := &file_muster_api_v1_job_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13077,7 +13423,7 @@ func (*PreemptionTimes) ProtoMessage() {}
 
 func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[94]
+	mi := &file_muster_api_v1_job_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13090,7 +13436,7 @@ func (x *PreemptionTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreemptionTimes.ProtoReflect.Descriptor instead.
 func (*PreemptionTimes) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{94}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PreemptionTimes) GetEligibleTime() *timestamppb.Timestamp {
@@ -13156,7 +13502,7 @@ type Diagnosis struct {
 
 func (x *Diagnosis) Reset() {
 	*x = Diagnosis{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[95]
+	mi := &file_muster_api_v1_job_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13169,7 +13515,7 @@ func (*Diagnosis) ProtoMessage() {}
 
 func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[95]
+	mi := &file_muster_api_v1_job_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13182,7 +13528,7 @@ func (x *Diagnosis) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
 func (*Diagnosis) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{95}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Diagnosis) GetSymptom() FailureClass {
@@ -13312,7 +13658,7 @@ type Evidence struct {
 
 func (x *Evidence) Reset() {
 	*x = Evidence{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[96]
+	mi := &file_muster_api_v1_job_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13325,7 +13671,7 @@ func (*Evidence) ProtoMessage() {}
 
 func (x *Evidence) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[96]
+	mi := &file_muster_api_v1_job_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13338,7 +13684,7 @@ func (x *Evidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Evidence.ProtoReflect.Descriptor instead.
 func (*Evidence) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{96}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Evidence) GetKind() Evidence_Kind {
@@ -13381,7 +13727,7 @@ type PairSearch struct {
 
 func (x *PairSearch) Reset() {
 	*x = PairSearch{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[97]
+	mi := &file_muster_api_v1_job_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13394,7 +13740,7 @@ func (*PairSearch) ProtoMessage() {}
 
 func (x *PairSearch) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[97]
+	mi := &file_muster_api_v1_job_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13407,7 +13753,7 @@ func (x *PairSearch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairSearch.ProtoReflect.Descriptor instead.
 func (*PairSearch) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PairSearch) GetRound() uint32 {
@@ -13464,7 +13810,7 @@ type PairAnswer struct {
 
 func (x *PairAnswer) Reset() {
 	*x = PairAnswer{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[98]
+	mi := &file_muster_api_v1_job_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13477,7 +13823,7 @@ func (*PairAnswer) ProtoMessage() {}
 
 func (x *PairAnswer) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[98]
+	mi := &file_muster_api_v1_job_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13490,7 +13836,7 @@ func (x *PairAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairAnswer.ProtoReflect.Descriptor instead.
 func (*PairAnswer) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{98}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PairAnswer) GetRound() uint32 {
@@ -13561,7 +13907,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[99]
+	mi := &file_muster_api_v1_job_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13574,7 +13920,7 @@ func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[99]
+	mi := &file_muster_api_v1_job_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13587,7 +13933,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *FailureStreak) GetStalled() uint32 {
@@ -13693,7 +14039,7 @@ type AvoidedNode struct {
 
 func (x *AvoidedNode) Reset() {
 	*x = AvoidedNode{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[100]
+	mi := &file_muster_api_v1_job_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13706,7 +14052,7 @@ func (*AvoidedNode) ProtoMessage() {}
 
 func (x *AvoidedNode) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[100]
+	mi := &file_muster_api_v1_job_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13719,7 +14065,7 @@ func (x *AvoidedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AvoidedNode.ProtoReflect.Descriptor instead.
 func (*AvoidedNode) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{100}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *AvoidedNode) GetNode() string {
@@ -13774,7 +14120,7 @@ type Suspicion struct {
 
 func (x *Suspicion) Reset() {
 	*x = Suspicion{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[101]
+	mi := &file_muster_api_v1_job_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13787,7 +14133,7 @@ func (*Suspicion) ProtoMessage() {}
 
 func (x *Suspicion) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[101]
+	mi := &file_muster_api_v1_job_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13800,7 +14146,7 @@ func (x *Suspicion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspicion.ProtoReflect.Descriptor instead.
 func (*Suspicion) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{101}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Suspicion) GetAttempt() uint32 {
@@ -13846,7 +14192,7 @@ type CheckpointTrial struct {
 
 func (x *CheckpointTrial) Reset() {
 	*x = CheckpointTrial{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[102]
+	mi := &file_muster_api_v1_job_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13859,7 +14205,7 @@ func (*CheckpointTrial) ProtoMessage() {}
 
 func (x *CheckpointTrial) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[102]
+	mi := &file_muster_api_v1_job_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13872,7 +14218,7 @@ func (x *CheckpointTrial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointTrial.ProtoReflect.Descriptor instead.
 func (*CheckpointTrial) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{102}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *CheckpointTrial) GetPhase() CheckpointTrial_Phase {
@@ -13909,7 +14255,7 @@ type StoppedGroup struct {
 
 func (x *StoppedGroup) Reset() {
 	*x = StoppedGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[103]
+	mi := &file_muster_api_v1_job_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13922,7 +14268,7 @@ func (*StoppedGroup) ProtoMessage() {}
 
 func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[103]
+	mi := &file_muster_api_v1_job_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13935,7 +14281,7 @@ func (x *StoppedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoppedGroup.ProtoReflect.Descriptor instead.
 func (*StoppedGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{103}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *StoppedGroup) GetIndex() uint32 {
@@ -13978,7 +14324,7 @@ type Interruptions struct {
 
 func (x *Interruptions) Reset() {
 	*x = Interruptions{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[104]
+	mi := &file_muster_api_v1_job_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13991,7 +14337,7 @@ func (*Interruptions) ProtoMessage() {}
 
 func (x *Interruptions) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[104]
+	mi := &file_muster_api_v1_job_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14004,7 +14350,7 @@ func (x *Interruptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interruptions.ProtoReflect.Descriptor instead.
 func (*Interruptions) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{104}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Interruptions) GetCount() uint32 {
@@ -14082,7 +14428,7 @@ type Intervention struct {
 
 func (x *Intervention) Reset() {
 	*x = Intervention{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[105]
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14095,7 +14441,7 @@ func (*Intervention) ProtoMessage() {}
 
 func (x *Intervention) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[105]
+	mi := &file_muster_api_v1_job_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14108,7 +14454,7 @@ func (x *Intervention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intervention.ProtoReflect.Descriptor instead.
 func (*Intervention) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{105}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Intervention) GetKind() Intervention_Kind {
@@ -14163,7 +14509,7 @@ type TimeCap struct {
 
 func (x *TimeCap) Reset() {
 	*x = TimeCap{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[106]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14176,7 +14522,7 @@ func (*TimeCap) ProtoMessage() {}
 
 func (x *TimeCap) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[106]
+	mi := &file_muster_api_v1_job_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14189,7 +14535,7 @@ func (x *TimeCap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeCap.ProtoReflect.Descriptor instead.
 func (*TimeCap) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{106}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *TimeCap) GetCause() TimeCap_Cause {
@@ -14233,7 +14579,7 @@ type EndWarning struct {
 
 func (x *EndWarning) Reset() {
 	*x = EndWarning{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14246,7 +14592,7 @@ func (*EndWarning) ProtoMessage() {}
 
 func (x *EndWarning) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[107]
+	mi := &file_muster_api_v1_job_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14259,7 +14605,7 @@ func (x *EndWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndWarning.ProtoReflect.Descriptor instead.
 func (*EndWarning) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{107}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *EndWarning) GetEndTime() *timestamppb.Timestamp {
@@ -14291,7 +14637,7 @@ type SaveAdvice struct {
 
 func (x *SaveAdvice) Reset() {
 	*x = SaveAdvice{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14304,7 +14650,7 @@ func (*SaveAdvice) ProtoMessage() {}
 
 func (x *SaveAdvice) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[108]
+	mi := &file_muster_api_v1_job_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14317,7 +14663,7 @@ func (x *SaveAdvice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveAdvice.ProtoReflect.Descriptor instead.
 func (*SaveAdvice) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{108}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SaveAdvice) GetIntervalS() uint32 {
@@ -14360,7 +14706,7 @@ type ProgressSample struct {
 
 func (x *ProgressSample) Reset() {
 	*x = ProgressSample{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14373,7 +14719,7 @@ func (*ProgressSample) ProtoMessage() {}
 
 func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[109]
+	mi := &file_muster_api_v1_job_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14386,7 +14732,7 @@ func (x *ProgressSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressSample.ProtoReflect.Descriptor instead.
 func (*ProgressSample) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{109}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ProgressSample) GetTime() *timestamppb.Timestamp {
@@ -14445,7 +14791,7 @@ type LossRange struct {
 
 func (x *LossRange) Reset() {
 	*x = LossRange{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14458,7 +14804,7 @@ func (*LossRange) ProtoMessage() {}
 
 func (x *LossRange) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[110]
+	mi := &file_muster_api_v1_job_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14471,7 +14817,7 @@ func (x *LossRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossRange.ProtoReflect.Descriptor instead.
 func (*LossRange) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{110}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *LossRange) GetLowestMicros() int64 {
@@ -14533,7 +14879,7 @@ type LossRise struct {
 
 func (x *LossRise) Reset() {
 	*x = LossRise{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[111]
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14546,7 +14892,7 @@ func (*LossRise) ProtoMessage() {}
 
 func (x *LossRise) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[111]
+	mi := &file_muster_api_v1_job_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14559,7 +14905,7 @@ func (x *LossRise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossRise.ProtoReflect.Descriptor instead.
 func (*LossRise) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{111}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *LossRise) GetStep() uint64 {
@@ -14603,7 +14949,7 @@ type AttemptWarning struct {
 
 func (x *AttemptWarning) Reset() {
 	*x = AttemptWarning{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[112]
+	mi := &file_muster_api_v1_job_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14616,7 +14962,7 @@ func (*AttemptWarning) ProtoMessage() {}
 
 func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[112]
+	mi := &file_muster_api_v1_job_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14629,7 +14975,7 @@ func (x *AttemptWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptWarning.ProtoReflect.Descriptor instead.
 func (*AttemptWarning) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{112}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *AttemptWarning) GetKind() AttemptWarning_Kind {
@@ -14657,13 +15003,15 @@ type BadOutput struct {
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	// It is a match of the job's failure pattern, and not a divergence (feature level 12).
 	IsFailureLine bool `protobuf:"varint,4,opt,name=is_failure_line,json=isFailureLine,proto3" json:"is_failure_line,omitempty"`
+	// The srun whose own output it was; unset if that is not known (feature level 14).
+	StepId        *uint32 `protobuf:"varint,5,opt,name=step_id,json=stepId,proto3,oneof" json:"step_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BadOutput) Reset() {
 	*x = BadOutput{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	mi := &file_muster_api_v1_job_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14676,7 +15024,7 @@ func (*BadOutput) ProtoMessage() {}
 
 func (x *BadOutput) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[113]
+	mi := &file_muster_api_v1_job_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14689,7 +15037,7 @@ func (x *BadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadOutput.ProtoReflect.Descriptor instead.
 func (*BadOutput) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{113}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *BadOutput) GetGoodStep() uint64 {
@@ -14720,6 +15068,13 @@ func (x *BadOutput) GetIsFailureLine() bool {
 	return false
 }
 
+func (x *BadOutput) GetStepId() uint32 {
+	if x != nil && x.StepId != nil {
+		return *x.StepId
+	}
+	return 0
+}
+
 // GpuUsage sums the samples of GPUs.
 type GpuUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -14737,7 +15092,7 @@ type GpuUsage struct {
 
 func (x *GpuUsage) Reset() {
 	*x = GpuUsage{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[114]
+	mi := &file_muster_api_v1_job_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14750,7 +15105,7 @@ func (*GpuUsage) ProtoMessage() {}
 
 func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[114]
+	mi := &file_muster_api_v1_job_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14763,7 +15118,7 @@ func (x *GpuUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GpuUsage.ProtoReflect.Descriptor instead.
 func (*GpuUsage) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{114}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *GpuUsage) GetSampledMs() uint64 {
@@ -14825,7 +15180,7 @@ type HangReport struct {
 
 func (x *HangReport) Reset() {
 	*x = HangReport{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[115]
+	mi := &file_muster_api_v1_job_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14838,7 +15193,7 @@ func (*HangReport) ProtoMessage() {}
 
 func (x *HangReport) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[115]
+	mi := &file_muster_api_v1_job_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14851,7 +15206,7 @@ func (x *HangReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangReport.ProtoReflect.Descriptor instead.
 func (*HangReport) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{115}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *HangReport) GetDeadline() *timestamppb.Timestamp {
@@ -14946,7 +15301,7 @@ type CollectiveLag struct {
 
 func (x *CollectiveLag) Reset() {
 	*x = CollectiveLag{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[116]
+	mi := &file_muster_api_v1_job_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14959,7 +15314,7 @@ func (*CollectiveLag) ProtoMessage() {}
 
 func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[116]
+	mi := &file_muster_api_v1_job_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14972,7 +15327,7 @@ func (x *CollectiveLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectiveLag.ProtoReflect.Descriptor instead.
 func (*CollectiveLag) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{116}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *CollectiveLag) GetNode() string {
@@ -15013,7 +15368,7 @@ type RankProgress struct {
 
 func (x *RankProgress) Reset() {
 	*x = RankProgress{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[117]
+	mi := &file_muster_api_v1_job_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15026,7 +15381,7 @@ func (*RankProgress) ProtoMessage() {}
 
 func (x *RankProgress) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[117]
+	mi := &file_muster_api_v1_job_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15039,7 +15394,7 @@ func (x *RankProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RankProgress.ProtoReflect.Descriptor instead.
 func (*RankProgress) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{117}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *RankProgress) GetRank() uint32 {
@@ -15087,7 +15442,7 @@ type StackGroup struct {
 
 func (x *StackGroup) Reset() {
 	*x = StackGroup{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[118]
+	mi := &file_muster_api_v1_job_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15100,7 +15455,7 @@ func (*StackGroup) ProtoMessage() {}
 
 func (x *StackGroup) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[118]
+	mi := &file_muster_api_v1_job_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15113,7 +15468,7 @@ func (x *StackGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackGroup.ProtoReflect.Descriptor instead.
 func (*StackGroup) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{118}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *StackGroup) GetNodes() []uint32 {
@@ -15159,7 +15514,7 @@ type Stack struct {
 
 func (x *Stack) Reset() {
 	*x = Stack{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[119]
+	mi := &file_muster_api_v1_job_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15172,7 +15527,7 @@ func (*Stack) ProtoMessage() {}
 
 func (x *Stack) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[119]
+	mi := &file_muster_api_v1_job_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15185,7 +15540,7 @@ func (x *Stack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stack.ProtoReflect.Descriptor instead.
 func (*Stack) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{119}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Stack) GetFrames() string {
@@ -15224,7 +15579,7 @@ type JobAnnotation struct {
 
 func (x *JobAnnotation) Reset() {
 	*x = JobAnnotation{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[120]
+	mi := &file_muster_api_v1_job_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15237,7 +15592,7 @@ func (*JobAnnotation) ProtoMessage() {}
 
 func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[120]
+	mi := &file_muster_api_v1_job_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15250,7 +15605,7 @@ func (x *JobAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAnnotation.ProtoReflect.Descriptor instead.
 func (*JobAnnotation) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{120}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *JobAnnotation) GetComment() string {
@@ -15287,7 +15642,7 @@ type SiteOptionValue struct {
 
 func (x *SiteOptionValue) Reset() {
 	*x = SiteOptionValue{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[121]
+	mi := &file_muster_api_v1_job_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15300,7 +15655,7 @@ func (*SiteOptionValue) ProtoMessage() {}
 
 func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[121]
+	mi := &file_muster_api_v1_job_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15313,7 +15668,7 @@ func (x *SiteOptionValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SiteOptionValue.ProtoReflect.Descriptor instead.
 func (*SiteOptionValue) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{121}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *SiteOptionValue) GetName() string {
@@ -15343,7 +15698,7 @@ type PairSearch_Member struct {
 
 func (x *PairSearch_Member) Reset() {
 	*x = PairSearch_Member{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[124]
+	mi := &file_muster_api_v1_job_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15356,7 +15711,7 @@ func (*PairSearch_Member) ProtoMessage() {}
 
 func (x *PairSearch_Member) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[124]
+	mi := &file_muster_api_v1_job_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15369,7 +15724,7 @@ func (x *PairSearch_Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairSearch_Member.ProtoReflect.Descriptor instead.
 func (*PairSearch_Member) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97, 0}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99, 0}
 }
 
 func (x *PairSearch_Member) GetNode() uint32 {
@@ -15405,7 +15760,7 @@ type PairSearch_Test struct {
 
 func (x *PairSearch_Test) Reset() {
 	*x = PairSearch_Test{}
-	mi := &file_muster_api_v1_job_proto_msgTypes[125]
+	mi := &file_muster_api_v1_job_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15418,7 +15773,7 @@ func (*PairSearch_Test) ProtoMessage() {}
 
 func (x *PairSearch_Test) ProtoReflect() protoreflect.Message {
 	lazyproto.Load()
-	mi := &file_muster_api_v1_job_proto_msgTypes[125]
+	mi := &file_muster_api_v1_job_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15431,7 +15786,7 @@ func (x *PairSearch_Test) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PairSearch_Test.ProtoReflect.Descriptor instead.
 func (*PairSearch_Test) Descriptor() ([]byte, []int) {
-	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{97, 1}
+	return file_muster_api_v1_job_proto_rawDescGZIP(), []int{99, 1}
 }
 
 func (x *PairSearch_Test) GetFirst() uint32 {
@@ -15767,7 +16122,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x06lead_s\x18\x02 \x01(\rR\x05leadS\x12\x1d\n" +
 	"\n" +
 	"batch_only\x18\x03 \x01(\bR\tbatchOnly\x123\n" +
-	"\x15overlaps_reservations\x18\x04 \x01(\bR\x14overlapsReservations\"\x90\x0f\n" +
+	"\x15overlaps_reservations\x18\x04 \x01(\bR\x14overlapsReservations\"\xea\x0f\n" +
 	"\aJobSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x16.muster.api.v1.JobKindR\x04kind\x12\x18\n" +
@@ -15838,7 +16193,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"evaluation\x18\xfc\x02 \x01(\v2 .muster.api.v1.EvaluationOptionsR\n" +
 	"evaluation\x12-\n" +
-	"\x05roles\x18\xbc\x05 \x03(\v2\x16.muster.api.v1.JobRoleR\x05roles\"m\n" +
+	"\x05roles\x18\xbc\x05 \x03(\v2\x16.muster.api.v1.JobRoleR\x05roles\x12<\n" +
+	"\x17script_names_checkpoint\x18\xd0\x05 \x01(\bH\x00R\x15scriptNamesCheckpoint\x88\x01\x01B\x1a\n" +
+	"\x18_script_names_checkpoint\"m\n" +
 	"\x11EvaluationOptions\x12(\n" +
 	"\x03job\x18\x01 \x01(\v2\x16.muster.api.v1.JobSpecR\x03job\x12\x14\n" +
 	"\x05every\x18\x02 \x01(\rR\x05every\x12\x18\n" +
@@ -16026,7 +16383,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"victimRank\x88\x01\x01\x12.\n" +
 	"\x04time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x04timeB\a\n" +
 	"\x05_stepB\x0e\n" +
-	"\f_victim_rank\"\xdd\x1d\n" +
+	"\f_victim_rank\"\xaa\x1f\n" +
 	"\aAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x123\n" +
@@ -16122,9 +16479,48 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fnotice_sight\x18\xb2\x04 \x01(\x0e2\x1a.muster.api.v1.NoticeSightR\vnoticeSight\x122\n" +
 	"\x05roles\x18\xbc\x05 \x01(\v2\x1b.muster.api.v1.AttemptRolesR\x05roles\x12;\n" +
 	"\vspare_swaps\x18\xc6\x05 \x01(\v2\x19.muster.api.v1.SpareSwapsR\n" +
-	"spareSwapsB\x19\n" +
+	"spareSwaps\x12N\n" +
+	"\x12training_processes\x18\xd0\x05 \x03(\v2\x1e.muster.api.v1.TrainingProcessR\x11trainingProcesses\x12 \n" +
+	"\vhides_exits\x18\xd1\x05 \x01(\bR\n" +
+	"hidesExits\x12&\n" +
+	"\x0eawaits_verdict\x18\xd2\x05 \x01(\bR\rawaitsVerdict\x121\n" +
+	"\averdict\x18\xd3\x05 \x01(\v2\x16.muster.api.v1.VerdictR\averdictB\x19\n" +
 	"\x17_unused_checkpoint_stepB\x10\n" +
-	"\x0e_diverged_step\"\xbc\x01\n" +
+	"\x0e_diverged_step\"\xf2\x03\n" +
+	"\x0fTrainingProcess\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\rR\x04node\x12\x17\n" +
+	"\astep_id\x18\x03 \x01(\rR\x06stepId\x12\x10\n" +
+	"\x03pid\x18\x04 \x01(\rR\x03pid\x129\n" +
+	"\n" +
+	"start_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x125\n" +
+	"\bend_time\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\aendTime\x12@\n" +
+	"\x0elast_sign_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\flastSignTime\x12+\n" +
+	"\x04exit\x18\b \x01(\v2\x17.muster.api.v1.TaskExitR\x04exit\x12\x17\n" +
+	"\ais_task\x18\t \x01(\bR\x06isTask\x12\x1d\n" +
+	"\n" +
+	"first_step\x18\n" +
+	" \x01(\x04R\tfirstStep\x124\n" +
+	"\areached\x18\v \x01(\v2\x1a.muster.api.v1.TrainingEndR\areached\x12\x1c\n" +
+	"\tdirectory\x18\f \x01(\x06R\tdirectory\x12#\n" +
+	"\rfollows_error\x18\r \x01(\bR\ffollowsError\"\xbc\x03\n" +
+	"\aVerdict\x12\x12\n" +
+	"\x04rule\x18\x01 \x01(\tR\x04rule\x12!\n" +
+	"\fhas_finished\x18\x02 \x01(\bR\vhasFinished\x12*\n" +
+	"\x11may_have_finished\x18\x03 \x01(\bR\x0fmayHaveFinished\x12 \n" +
+	"\fhas_given_up\x18\x04 \x01(\bR\n" +
+	"hasGivenUp\x12\x1f\n" +
+	"\vhas_several\x18\x05 \x01(\bR\n" +
+	"hasSeveral\x12\x1f\n" +
+	"\vshares_step\x18\x06 \x01(\bR\n" +
+	"sharesStep\x12)\n" +
+	"\x10resumes_finished\x18\a \x01(\bR\x0fresumesFinished\x12(\n" +
+	"\x10successor_job_id\x18\b \x01(\rR\x0esuccessorJobId\x12+\n" +
+	"\x0fcrashed_step_id\x18\t \x01(\rH\x00R\rcrashedStepId\x88\x01\x01\x121\n" +
+	"\x14diverged_directories\x18\n" +
+	" \x03(\x06R\x13divergedDirectories\x12!\n" +
+	"\fhold_message\x18\v \x01(\tR\vholdMessageB\x12\n" +
+	"\x10_crashed_step_id\"\xbc\x01\n" +
 	"\fObservations\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x128\n" +
 	"\n" +
@@ -16497,7 +16893,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\fmax_rss_node\x18\x06 \x01(\rR\n" +
 	"maxRssNode\x12 \n" +
 	"\ftotal_rss_kb\x18\a \x01(\x04R\n" +
-	"totalRssKb\"\x84\r\n" +
+	"totalRssKb\"\xd0\r\n" +
 	"\x04Step\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x18\n" +
@@ -16548,7 +16944,9 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x0eend_order_time\x18\xf5\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fendOrderTime\x12:\n" +
 	"\n" +
 	"suspension\x18\xf6\x03 \x01(\v2\x19.muster.api.v1.SuspensionR\n" +
-	"suspension\"\xd1\x01\n" +
+	"suspension\x123\n" +
+	"\x12training_directory\x18\xf7\x03 \x01(\x06H\x00R\x11trainingDirectory\x88\x01\x01B\x15\n" +
+	"\x13_training_directory\"\xd1\x01\n" +
 	"\x11CreateStepRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x15\n" +
@@ -16826,12 +17224,15 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"\x1cKIND_MISSED_LOCAL_CHECKPOINT\x10\n" +
 	"\x12\x19\n" +
 	"\x15KIND_OLDER_SUPERVISOR\x10\v\x12\x1d\n" +
-	"\x19KIND_NEEDS_CHECKPOINT_DIR\x10\x14\"\xa3\x01\n" +
+	"\x19KIND_NEEDS_CHECKPOINT_DIR\x10\x14\"\xcd\x01\n" +
 	"\tBadOutput\x12\x1b\n" +
 	"\tgood_step\x18\x01 \x01(\x04R\bgoodStep\x127\n" +
 	"\tgood_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bgoodTime\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12&\n" +
-	"\x0fis_failure_line\x18\x04 \x01(\bR\risFailureLine\"\x81\x01\n" +
+	"\x0fis_failure_line\x18\x04 \x01(\bR\risFailureLine\x12\x1c\n" +
+	"\astep_id\x18\x05 \x01(\rH\x00R\x06stepId\x88\x01\x01B\n" +
+	"\n" +
+	"\b_step_id\"\x81\x01\n" +
 	"\bGpuUsage\x12\x1d\n" +
 	"\n" +
 	"sampled_ms\x18\x01 \x01(\x04R\tsampledMs\x12\x17\n" +
@@ -17083,7 +17484,7 @@ func file_muster_api_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_muster_api_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 30)
-var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 126)
+var file_muster_api_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 128)
 var file_muster_api_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                   // 0: muster.api.v1.JobKind
 	(JobState)(0),                  // 1: muster.api.v1.JobState
@@ -17156,161 +17557,163 @@ var file_muster_api_v1_job_proto_goTypes = []any{
 	(*PreparedNode)(nil),           // 68: muster.api.v1.PreparedNode
 	(*SignalOrder)(nil),            // 69: muster.api.v1.SignalOrder
 	(*Attempt)(nil),                // 70: muster.api.v1.Attempt
-	(*Observations)(nil),           // 71: muster.api.v1.Observations
-	(*Straggler)(nil),              // 72: muster.api.v1.Straggler
-	(*NodeMembership)(nil),         // 73: muster.api.v1.NodeMembership
-	(*ReportedNode)(nil),           // 74: muster.api.v1.ReportedNode
-	(*JoinedNode)(nil),             // 75: muster.api.v1.JoinedNode
-	(*DrainDeadline)(nil),          // 76: muster.api.v1.DrainDeadline
-	(*NodeChange)(nil),             // 77: muster.api.v1.NodeChange
-	(*ReleasedResources)(nil),      // 78: muster.api.v1.ReleasedResources
-	(*InfrastructureFault)(nil),    // 79: muster.api.v1.InfrastructureFault
-	(*UnpreparedNode)(nil),         // 80: muster.api.v1.UnpreparedNode
-	(*Leftover)(nil),               // 81: muster.api.v1.Leftover
-	(*Warmth)(nil),                 // 82: muster.api.v1.Warmth
-	(*SpareSwaps)(nil),             // 83: muster.api.v1.SpareSwaps
-	(*SubmitJobsRequest)(nil),      // 84: muster.api.v1.SubmitJobsRequest
-	(*JobSubmission)(nil),          // 85: muster.api.v1.JobSubmission
-	(*SubmitJobsResponse)(nil),     // 86: muster.api.v1.SubmitJobsResponse
-	(*SubmitResult)(nil),           // 87: muster.api.v1.SubmitResult
-	(*CancelJobsRequest)(nil),      // 88: muster.api.v1.CancelJobsRequest
-	(*CancelJobsResponse)(nil),     // 89: muster.api.v1.CancelJobsResponse
-	(*ArrayElements)(nil),          // 90: muster.api.v1.ArrayElements
-	(*JobFilter)(nil),              // 91: muster.api.v1.JobFilter
-	(*UpdateJobRequest)(nil),       // 92: muster.api.v1.UpdateJobRequest
-	(*JobEdit)(nil),                // 93: muster.api.v1.JobEdit
-	(*JobResize)(nil),              // 94: muster.api.v1.JobResize
-	(*NodeReport)(nil),             // 95: muster.api.v1.NodeReport
-	(*RestartRequest)(nil),         // 96: muster.api.v1.RestartRequest
-	(*ScriptArguments)(nil),        // 97: muster.api.v1.ScriptArguments
-	(*RequestedRestart)(nil),       // 98: muster.api.v1.RequestedRestart
-	(*StepTimeLimit)(nil),          // 99: muster.api.v1.StepTimeLimit
-	(*DependencyChange)(nil),       // 100: muster.api.v1.DependencyChange
-	(*UpdateJobResponse)(nil),      // 101: muster.api.v1.UpdateJobResponse
-	(*GetJobRequest)(nil),          // 102: muster.api.v1.GetJobRequest
-	(*GetJobResponse)(nil),         // 103: muster.api.v1.GetJobResponse
-	(*NodeShare)(nil),              // 104: muster.api.v1.NodeShare
-	(*ListJobsRequest)(nil),        // 105: muster.api.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),       // 106: muster.api.v1.ListJobsResponse
-	(*WatchJobsRequest)(nil),       // 107: muster.api.v1.WatchJobsRequest
-	(*WatchJobsResponse)(nil),      // 108: muster.api.v1.WatchJobsResponse
-	(*StepSpec)(nil),               // 109: muster.api.v1.StepSpec
-	(*StepGroup)(nil),              // 110: muster.api.v1.StepGroup
-	(*StepUsage)(nil),              // 111: muster.api.v1.StepUsage
-	(*Step)(nil),                   // 112: muster.api.v1.Step
-	(*CreateStepRequest)(nil),      // 113: muster.api.v1.CreateStepRequest
-	(*CreateStepResponse)(nil),     // 114: muster.api.v1.CreateStepResponse
-	(*GetStepRequest)(nil),         // 115: muster.api.v1.GetStepRequest
-	(*GetStepResponse)(nil),        // 116: muster.api.v1.GetStepResponse
-	(*PublishOutputsRequest)(nil),  // 117: muster.api.v1.PublishOutputsRequest
-	(*PublishOutputsResponse)(nil), // 118: muster.api.v1.PublishOutputsResponse
-	(*GetOutputsRequest)(nil),      // 119: muster.api.v1.GetOutputsRequest
-	(*GetOutputsResponse)(nil),     // 120: muster.api.v1.GetOutputsResponse
-	(*Suspension)(nil),             // 121: muster.api.v1.Suspension
-	(*JobStorage)(nil),             // 122: muster.api.v1.JobStorage
-	(*StorageFault)(nil),           // 123: muster.api.v1.StorageFault
-	(*PreemptionTimes)(nil),        // 124: muster.api.v1.PreemptionTimes
-	(*Diagnosis)(nil),              // 125: muster.api.v1.Diagnosis
-	(*Evidence)(nil),               // 126: muster.api.v1.Evidence
-	(*PairSearch)(nil),             // 127: muster.api.v1.PairSearch
-	(*PairAnswer)(nil),             // 128: muster.api.v1.PairAnswer
-	(*FailureStreak)(nil),          // 129: muster.api.v1.FailureStreak
-	(*AvoidedNode)(nil),            // 130: muster.api.v1.AvoidedNode
-	(*Suspicion)(nil),              // 131: muster.api.v1.Suspicion
-	(*CheckpointTrial)(nil),        // 132: muster.api.v1.CheckpointTrial
-	(*StoppedGroup)(nil),           // 133: muster.api.v1.StoppedGroup
-	(*Interruptions)(nil),          // 134: muster.api.v1.Interruptions
-	(*Intervention)(nil),           // 135: muster.api.v1.Intervention
-	(*TimeCap)(nil),                // 136: muster.api.v1.TimeCap
-	(*EndWarning)(nil),             // 137: muster.api.v1.EndWarning
-	(*SaveAdvice)(nil),             // 138: muster.api.v1.SaveAdvice
-	(*ProgressSample)(nil),         // 139: muster.api.v1.ProgressSample
-	(*LossRange)(nil),              // 140: muster.api.v1.LossRange
-	(*LossRise)(nil),               // 141: muster.api.v1.LossRise
-	(*AttemptWarning)(nil),         // 142: muster.api.v1.AttemptWarning
-	(*BadOutput)(nil),              // 143: muster.api.v1.BadOutput
-	(*GpuUsage)(nil),               // 144: muster.api.v1.GpuUsage
-	(*HangReport)(nil),             // 145: muster.api.v1.HangReport
-	(*CollectiveLag)(nil),          // 146: muster.api.v1.CollectiveLag
-	(*RankProgress)(nil),           // 147: muster.api.v1.RankProgress
-	(*StackGroup)(nil),             // 148: muster.api.v1.StackGroup
-	(*Stack)(nil),                  // 149: muster.api.v1.Stack
-	(*JobAnnotation)(nil),          // 150: muster.api.v1.JobAnnotation
-	(*SiteOptionValue)(nil),        // 151: muster.api.v1.SiteOptionValue
-	nil,                            // 152: muster.api.v1.JobSubmission.EnvEntry
-	nil,                            // 153: muster.api.v1.NodeShare.GresEntry
-	(*PairSearch_Member)(nil),      // 154: muster.api.v1.PairSearch.Member
-	(*PairSearch_Test)(nil),        // 155: muster.api.v1.PairSearch.Test
-	(*timestamppb.Timestamp)(nil),  // 156: google.protobuf.Timestamp
-	(*StepRate)(nil),               // 157: muster.api.v1.StepRate
-	(ProtectionCheck_Question)(0),  // 158: muster.api.v1.ProtectionCheck.Question
-	(*Policy)(nil),                 // 159: muster.api.v1.Policy
-	(Trainings)(0),                 // 160: muster.api.v1.Trainings
-	(*CheckpointOptions)(nil),      // 161: muster.api.v1.CheckpointOptions
-	(*JobRole)(nil),                // 162: muster.api.v1.JobRole
-	(*Revision)(nil),               // 163: muster.api.v1.Revision
-	(*Fence)(nil),                  // 164: muster.api.v1.Fence
-	(*ResumePoint)(nil),            // 165: muster.api.v1.ResumePoint
-	(*FiniteLoss)(nil),             // 166: muster.api.v1.FiniteLoss
-	(*Drill)(nil),                  // 167: muster.api.v1.Drill
-	(*Finding)(nil),                // 168: muster.api.v1.Finding
-	(*TrainingEnd)(nil),            // 169: muster.api.v1.TrainingEnd
-	(*AttemptRoles)(nil),           // 170: muster.api.v1.AttemptRoles
-	(*ErrorDetail)(nil),            // 171: muster.api.v1.ErrorDetail
-	(*PolicyChange)(nil),           // 172: muster.api.v1.PolicyChange
-	(*RoleChange)(nil),             // 173: muster.api.v1.RoleChange
-	(Drill_Kind)(0),                // 174: muster.api.v1.Drill.Kind
-	(*ReadOptions)(nil),            // 175: muster.api.v1.ReadOptions
-	(*ReadInfo)(nil),               // 176: muster.api.v1.ReadInfo
-	(*Protection)(nil),             // 177: muster.api.v1.Protection
-	(*Page)(nil),                   // 178: muster.api.v1.Page
-	(*TaskExit)(nil),               // 179: muster.api.v1.TaskExit
-	(*GetRolesRequest)(nil),        // 180: muster.api.v1.GetRolesRequest
-	(*GetRolesResponse)(nil),       // 181: muster.api.v1.GetRolesResponse
+	(*TrainingProcess)(nil),        // 71: muster.api.v1.TrainingProcess
+	(*Verdict)(nil),                // 72: muster.api.v1.Verdict
+	(*Observations)(nil),           // 73: muster.api.v1.Observations
+	(*Straggler)(nil),              // 74: muster.api.v1.Straggler
+	(*NodeMembership)(nil),         // 75: muster.api.v1.NodeMembership
+	(*ReportedNode)(nil),           // 76: muster.api.v1.ReportedNode
+	(*JoinedNode)(nil),             // 77: muster.api.v1.JoinedNode
+	(*DrainDeadline)(nil),          // 78: muster.api.v1.DrainDeadline
+	(*NodeChange)(nil),             // 79: muster.api.v1.NodeChange
+	(*ReleasedResources)(nil),      // 80: muster.api.v1.ReleasedResources
+	(*InfrastructureFault)(nil),    // 81: muster.api.v1.InfrastructureFault
+	(*UnpreparedNode)(nil),         // 82: muster.api.v1.UnpreparedNode
+	(*Leftover)(nil),               // 83: muster.api.v1.Leftover
+	(*Warmth)(nil),                 // 84: muster.api.v1.Warmth
+	(*SpareSwaps)(nil),             // 85: muster.api.v1.SpareSwaps
+	(*SubmitJobsRequest)(nil),      // 86: muster.api.v1.SubmitJobsRequest
+	(*JobSubmission)(nil),          // 87: muster.api.v1.JobSubmission
+	(*SubmitJobsResponse)(nil),     // 88: muster.api.v1.SubmitJobsResponse
+	(*SubmitResult)(nil),           // 89: muster.api.v1.SubmitResult
+	(*CancelJobsRequest)(nil),      // 90: muster.api.v1.CancelJobsRequest
+	(*CancelJobsResponse)(nil),     // 91: muster.api.v1.CancelJobsResponse
+	(*ArrayElements)(nil),          // 92: muster.api.v1.ArrayElements
+	(*JobFilter)(nil),              // 93: muster.api.v1.JobFilter
+	(*UpdateJobRequest)(nil),       // 94: muster.api.v1.UpdateJobRequest
+	(*JobEdit)(nil),                // 95: muster.api.v1.JobEdit
+	(*JobResize)(nil),              // 96: muster.api.v1.JobResize
+	(*NodeReport)(nil),             // 97: muster.api.v1.NodeReport
+	(*RestartRequest)(nil),         // 98: muster.api.v1.RestartRequest
+	(*ScriptArguments)(nil),        // 99: muster.api.v1.ScriptArguments
+	(*RequestedRestart)(nil),       // 100: muster.api.v1.RequestedRestart
+	(*StepTimeLimit)(nil),          // 101: muster.api.v1.StepTimeLimit
+	(*DependencyChange)(nil),       // 102: muster.api.v1.DependencyChange
+	(*UpdateJobResponse)(nil),      // 103: muster.api.v1.UpdateJobResponse
+	(*GetJobRequest)(nil),          // 104: muster.api.v1.GetJobRequest
+	(*GetJobResponse)(nil),         // 105: muster.api.v1.GetJobResponse
+	(*NodeShare)(nil),              // 106: muster.api.v1.NodeShare
+	(*ListJobsRequest)(nil),        // 107: muster.api.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),       // 108: muster.api.v1.ListJobsResponse
+	(*WatchJobsRequest)(nil),       // 109: muster.api.v1.WatchJobsRequest
+	(*WatchJobsResponse)(nil),      // 110: muster.api.v1.WatchJobsResponse
+	(*StepSpec)(nil),               // 111: muster.api.v1.StepSpec
+	(*StepGroup)(nil),              // 112: muster.api.v1.StepGroup
+	(*StepUsage)(nil),              // 113: muster.api.v1.StepUsage
+	(*Step)(nil),                   // 114: muster.api.v1.Step
+	(*CreateStepRequest)(nil),      // 115: muster.api.v1.CreateStepRequest
+	(*CreateStepResponse)(nil),     // 116: muster.api.v1.CreateStepResponse
+	(*GetStepRequest)(nil),         // 117: muster.api.v1.GetStepRequest
+	(*GetStepResponse)(nil),        // 118: muster.api.v1.GetStepResponse
+	(*PublishOutputsRequest)(nil),  // 119: muster.api.v1.PublishOutputsRequest
+	(*PublishOutputsResponse)(nil), // 120: muster.api.v1.PublishOutputsResponse
+	(*GetOutputsRequest)(nil),      // 121: muster.api.v1.GetOutputsRequest
+	(*GetOutputsResponse)(nil),     // 122: muster.api.v1.GetOutputsResponse
+	(*Suspension)(nil),             // 123: muster.api.v1.Suspension
+	(*JobStorage)(nil),             // 124: muster.api.v1.JobStorage
+	(*StorageFault)(nil),           // 125: muster.api.v1.StorageFault
+	(*PreemptionTimes)(nil),        // 126: muster.api.v1.PreemptionTimes
+	(*Diagnosis)(nil),              // 127: muster.api.v1.Diagnosis
+	(*Evidence)(nil),               // 128: muster.api.v1.Evidence
+	(*PairSearch)(nil),             // 129: muster.api.v1.PairSearch
+	(*PairAnswer)(nil),             // 130: muster.api.v1.PairAnswer
+	(*FailureStreak)(nil),          // 131: muster.api.v1.FailureStreak
+	(*AvoidedNode)(nil),            // 132: muster.api.v1.AvoidedNode
+	(*Suspicion)(nil),              // 133: muster.api.v1.Suspicion
+	(*CheckpointTrial)(nil),        // 134: muster.api.v1.CheckpointTrial
+	(*StoppedGroup)(nil),           // 135: muster.api.v1.StoppedGroup
+	(*Interruptions)(nil),          // 136: muster.api.v1.Interruptions
+	(*Intervention)(nil),           // 137: muster.api.v1.Intervention
+	(*TimeCap)(nil),                // 138: muster.api.v1.TimeCap
+	(*EndWarning)(nil),             // 139: muster.api.v1.EndWarning
+	(*SaveAdvice)(nil),             // 140: muster.api.v1.SaveAdvice
+	(*ProgressSample)(nil),         // 141: muster.api.v1.ProgressSample
+	(*LossRange)(nil),              // 142: muster.api.v1.LossRange
+	(*LossRise)(nil),               // 143: muster.api.v1.LossRise
+	(*AttemptWarning)(nil),         // 144: muster.api.v1.AttemptWarning
+	(*BadOutput)(nil),              // 145: muster.api.v1.BadOutput
+	(*GpuUsage)(nil),               // 146: muster.api.v1.GpuUsage
+	(*HangReport)(nil),             // 147: muster.api.v1.HangReport
+	(*CollectiveLag)(nil),          // 148: muster.api.v1.CollectiveLag
+	(*RankProgress)(nil),           // 149: muster.api.v1.RankProgress
+	(*StackGroup)(nil),             // 150: muster.api.v1.StackGroup
+	(*Stack)(nil),                  // 151: muster.api.v1.Stack
+	(*JobAnnotation)(nil),          // 152: muster.api.v1.JobAnnotation
+	(*SiteOptionValue)(nil),        // 153: muster.api.v1.SiteOptionValue
+	nil,                            // 154: muster.api.v1.JobSubmission.EnvEntry
+	nil,                            // 155: muster.api.v1.NodeShare.GresEntry
+	(*PairSearch_Member)(nil),      // 156: muster.api.v1.PairSearch.Member
+	(*PairSearch_Test)(nil),        // 157: muster.api.v1.PairSearch.Test
+	(*timestamppb.Timestamp)(nil),  // 158: google.protobuf.Timestamp
+	(*StepRate)(nil),               // 159: muster.api.v1.StepRate
+	(ProtectionCheck_Question)(0),  // 160: muster.api.v1.ProtectionCheck.Question
+	(*Policy)(nil),                 // 161: muster.api.v1.Policy
+	(Trainings)(0),                 // 162: muster.api.v1.Trainings
+	(*CheckpointOptions)(nil),      // 163: muster.api.v1.CheckpointOptions
+	(*JobRole)(nil),                // 164: muster.api.v1.JobRole
+	(*Revision)(nil),               // 165: muster.api.v1.Revision
+	(*Fence)(nil),                  // 166: muster.api.v1.Fence
+	(*ResumePoint)(nil),            // 167: muster.api.v1.ResumePoint
+	(*FiniteLoss)(nil),             // 168: muster.api.v1.FiniteLoss
+	(*Drill)(nil),                  // 169: muster.api.v1.Drill
+	(*Finding)(nil),                // 170: muster.api.v1.Finding
+	(*TrainingEnd)(nil),            // 171: muster.api.v1.TrainingEnd
+	(*AttemptRoles)(nil),           // 172: muster.api.v1.AttemptRoles
+	(*TaskExit)(nil),               // 173: muster.api.v1.TaskExit
+	(*ErrorDetail)(nil),            // 174: muster.api.v1.ErrorDetail
+	(*PolicyChange)(nil),           // 175: muster.api.v1.PolicyChange
+	(*RoleChange)(nil),             // 176: muster.api.v1.RoleChange
+	(Drill_Kind)(0),                // 177: muster.api.v1.Drill.Kind
+	(*ReadOptions)(nil),            // 178: muster.api.v1.ReadOptions
+	(*ReadInfo)(nil),               // 179: muster.api.v1.ReadInfo
+	(*Protection)(nil),             // 180: muster.api.v1.Protection
+	(*Page)(nil),                   // 181: muster.api.v1.Page
+	(*GetRolesRequest)(nil),        // 182: muster.api.v1.GetRolesRequest
+	(*GetRolesResponse)(nil),       // 183: muster.api.v1.GetRolesResponse
 }
 var file_muster_api_v1_job_proto_depIdxs = []int32{
 	3,   // 0: muster.api.v1.RecoveryRule.failure:type_name -> muster.api.v1.FailureClass
 	4,   // 1: muster.api.v1.RecoveryRule.action:type_name -> muster.api.v1.RecoveryAction
 	17,  // 2: muster.api.v1.ProgressWatch.phase:type_name -> muster.api.v1.ProgressWatch.Phase
-	156, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
-	156, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
-	156, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
-	156, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
-	156, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
+	158, // 3: muster.api.v1.ProgressWatch.first_sign_time:type_name -> google.protobuf.Timestamp
+	158, // 4: muster.api.v1.ProgressWatch.last_sign_time:type_name -> google.protobuf.Timestamp
+	158, // 5: muster.api.v1.ProgressWatch.silent_since:type_name -> google.protobuf.Timestamp
+	158, // 6: muster.api.v1.ProgressWatch.watched_since:type_name -> google.protobuf.Timestamp
+	158, // 7: muster.api.v1.ProgressWatch.review_time:type_name -> google.protobuf.Timestamp
 	35,  // 8: muster.api.v1.ProgressWatch.work:type_name -> muster.api.v1.WorkSigns
 	33,  // 9: muster.api.v1.ProgressWatch.memory:type_name -> muster.api.v1.ProgressMemory
 	35,  // 10: muster.api.v1.ProgressWatch.answers:type_name -> muster.api.v1.WorkSigns
-	156, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
+	158, // 11: muster.api.v1.ProgressWatch.timed_out_since:type_name -> google.protobuf.Timestamp
 	34,  // 12: muster.api.v1.ProgressMemory.hung_start:type_name -> muster.api.v1.HangVerdict
 	34,  // 13: muster.api.v1.ProgressMemory.hung_training:type_name -> muster.api.v1.HangVerdict
-	157, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
-	158, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
+	159, // 14: muster.api.v1.ProgressMemory.rate:type_name -> muster.api.v1.StepRate
+	160, // 15: muster.api.v1.ProgressMemory.announced:type_name -> muster.api.v1.ProtectionCheck.Question
 	18,  // 16: muster.api.v1.WorkSigns.verdict:type_name -> muster.api.v1.WorkSigns.Verdict
 	30,  // 17: muster.api.v1.RecoveryPolicy.rules:type_name -> muster.api.v1.RecoveryRule
 	31,  // 18: muster.api.v1.RecoveryPolicy.hang:type_name -> muster.api.v1.HangDetection
 	37,  // 19: muster.api.v1.RecoveryPolicy.elastic:type_name -> muster.api.v1.Elasticity
 	43,  // 20: muster.api.v1.RecoveryPolicy.exit_rules:type_name -> muster.api.v1.ExitRule
-	159, // 21: muster.api.v1.RecoveryPolicy.policy:type_name -> muster.api.v1.Policy
+	161, // 21: muster.api.v1.RecoveryPolicy.policy:type_name -> muster.api.v1.Policy
 	42,  // 22: muster.api.v1.RecoveryPolicy.error_rules:type_name -> muster.api.v1.OwnErrorRule
-	160, // 23: muster.api.v1.RecoveryPolicy.trainings:type_name -> muster.api.v1.Trainings
+	162, // 23: muster.api.v1.RecoveryPolicy.trainings:type_name -> muster.api.v1.Trainings
 	5,   // 24: muster.api.v1.Notice.cause:type_name -> muster.api.v1.NoticeCause
-	156, // 25: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
-	156, // 26: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
+	158, // 25: muster.api.v1.Notice.time:type_name -> google.protobuf.Timestamp
+	158, // 26: muster.api.v1.Notice.withdraw_time:type_name -> google.protobuf.Timestamp
 	3,   // 27: muster.api.v1.ClassCount.failure:type_name -> muster.api.v1.FailureClass
-	156, // 28: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
-	156, // 29: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
+	158, // 28: muster.api.v1.Progress.first_time:type_name -> google.protobuf.Timestamp
+	158, // 29: muster.api.v1.Progress.last_time:type_name -> google.protobuf.Timestamp
 	6,   // 30: muster.api.v1.ProgramError.kind:type_name -> muster.api.v1.ErrorKind
-	156, // 31: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
+	158, // 31: muster.api.v1.ProgramError.time:type_name -> google.protobuf.Timestamp
 	6,   // 32: muster.api.v1.OwnErrorRule.kind:type_name -> muster.api.v1.ErrorKind
 	4,   // 33: muster.api.v1.ExitRule.action:type_name -> muster.api.v1.RecoveryAction
-	156, // 34: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
+	158, // 34: muster.api.v1.FailedTask.time:type_name -> google.protobuf.Timestamp
 	47,  // 35: muster.api.v1.ResourceRequest.gres:type_name -> muster.api.v1.GresRequest
 	46,  // 36: muster.api.v1.ResourceRequest.licenses:type_name -> muster.api.v1.LicenseRequest
 	45,  // 37: muster.api.v1.ResourceRequest.components:type_name -> muster.api.v1.ResourceRequest
 	52,  // 38: muster.api.v1.TaskOptions.programs:type_name -> muster.api.v1.RankProgram
 	53,  // 39: muster.api.v1.TaskOptions.rlimits:type_name -> muster.api.v1.ResourceLimit
 	49,  // 40: muster.api.v1.TaskOptions.container:type_name -> muster.api.v1.Container
-	151, // 41: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
+	153, // 41: muster.api.v1.TaskOptions.site_options:type_name -> muster.api.v1.SiteOptionValue
 	50,  // 42: muster.api.v1.Container.mounts:type_name -> muster.api.v1.ContainerMount
 	7,   // 43: muster.api.v1.Container.name_mode:type_name -> muster.api.v1.ContainerNameMode
 	8,   // 44: muster.api.v1.Container.unshare:type_name -> muster.api.v1.ContainerNamespace
@@ -17318,295 +17721,302 @@ var file_muster_api_v1_job_proto_depIdxs = []int32{
 	0,   // 46: muster.api.v1.JobSpec.kind:type_name -> muster.api.v1.JobKind
 	45,  // 47: muster.api.v1.JobSpec.resources:type_name -> muster.api.v1.ResourceRequest
 	48,  // 48: muster.api.v1.JobSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	156, // 49: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
+	158, // 49: muster.api.v1.JobSpec.begin_time:type_name -> google.protobuf.Timestamp
 	54,  // 50: muster.api.v1.JobSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
 	36,  // 51: muster.api.v1.JobSpec.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	161, // 52: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	163, // 52: muster.api.v1.JobSpec.checkpoint:type_name -> muster.api.v1.CheckpointOptions
 	58,  // 53: muster.api.v1.JobSpec.dependencies:type_name -> muster.api.v1.Dependency
-	156, // 54: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
+	158, // 54: muster.api.v1.JobSpec.deadline:type_name -> google.protobuf.Timestamp
 	10,  // 55: muster.api.v1.JobSpec.mail_types:type_name -> muster.api.v1.MailType
 	49,  // 56: muster.api.v1.JobSpec.component_containers:type_name -> muster.api.v1.Container
 	56,  // 57: muster.api.v1.JobSpec.evaluation:type_name -> muster.api.v1.EvaluationOptions
-	162, // 58: muster.api.v1.JobSpec.roles:type_name -> muster.api.v1.JobRole
+	164, // 58: muster.api.v1.JobSpec.roles:type_name -> muster.api.v1.JobRole
 	55,  // 59: muster.api.v1.EvaluationOptions.job:type_name -> muster.api.v1.JobSpec
 	11,  // 60: muster.api.v1.Dependency.kind:type_name -> muster.api.v1.DependencyKind
 	1,   // 61: muster.api.v1.JobStatus.state:type_name -> muster.api.v1.JobState
 	2,   // 62: muster.api.v1.JobStatus.reason:type_name -> muster.api.v1.WaitReason
-	156, // 63: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
-	156, // 64: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
-	156, // 65: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
-	156, // 66: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
-	156, // 67: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
+	158, // 63: muster.api.v1.JobStatus.submit_time:type_name -> google.protobuf.Timestamp
+	158, // 64: muster.api.v1.JobStatus.eligible_time:type_name -> google.protobuf.Timestamp
+	158, // 65: muster.api.v1.JobStatus.start_time:type_name -> google.protobuf.Timestamp
+	158, // 66: muster.api.v1.JobStatus.end_time:type_name -> google.protobuf.Timestamp
+	158, // 67: muster.api.v1.JobStatus.not_before:type_name -> google.protobuf.Timestamp
 	39,  // 68: muster.api.v1.JobStatus.restarts_by_class:type_name -> muster.api.v1.ClassCount
 	62,  // 69: muster.api.v1.JobStatus.inputs:type_name -> muster.api.v1.JobInput
-	121, // 70: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
-	163, // 71: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
-	122, // 72: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
-	123, // 73: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
-	124, // 74: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
+	123, // 70: muster.api.v1.JobStatus.suspension:type_name -> muster.api.v1.Suspension
+	165, // 71: muster.api.v1.JobStatus.hook_approved:type_name -> muster.api.v1.Revision
+	124, // 72: muster.api.v1.JobStatus.storage:type_name -> muster.api.v1.JobStorage
+	125, // 73: muster.api.v1.JobStatus.storage_fault:type_name -> muster.api.v1.StorageFault
+	126, // 74: muster.api.v1.JobStatus.preemption:type_name -> muster.api.v1.PreemptionTimes
 	16,  // 75: muster.api.v1.JobStatus.restore_hold:type_name -> muster.api.v1.RestoreHold
 	51,  // 76: muster.api.v1.JobStatus.images:type_name -> muster.api.v1.PinnedImage
 	49,  // 77: muster.api.v1.JobStatus.partition_container:type_name -> muster.api.v1.Container
 	61,  // 78: muster.api.v1.JobStatus.obstacle:type_name -> muster.api.v1.Obstacle
-	77,  // 79: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
-	71,  // 80: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
-	129, // 81: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
-	130, // 82: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
-	132, // 83: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
-	156, // 84: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
-	136, // 85: muster.api.v1.JobStatus.cap:type_name -> muster.api.v1.TimeCap
-	137, // 86: muster.api.v1.JobStatus.end_warning:type_name -> muster.api.v1.EndWarning
-	135, // 87: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
-	134, // 88: muster.api.v1.JobStatus.interruptions:type_name -> muster.api.v1.Interruptions
+	79,  // 79: muster.api.v1.JobStatus.node_change:type_name -> muster.api.v1.NodeChange
+	73,  // 80: muster.api.v1.JobStatus.observations:type_name -> muster.api.v1.Observations
+	131, // 81: muster.api.v1.JobStatus.streak:type_name -> muster.api.v1.FailureStreak
+	132, // 82: muster.api.v1.JobStatus.avoided_nodes:type_name -> muster.api.v1.AvoidedNode
+	134, // 83: muster.api.v1.JobStatus.checkpoint_trial:type_name -> muster.api.v1.CheckpointTrial
+	158, // 84: muster.api.v1.JobStatus.review_time:type_name -> google.protobuf.Timestamp
+	138, // 85: muster.api.v1.JobStatus.cap:type_name -> muster.api.v1.TimeCap
+	139, // 86: muster.api.v1.JobStatus.end_warning:type_name -> muster.api.v1.EndWarning
+	137, // 87: muster.api.v1.JobStatus.intervention:type_name -> muster.api.v1.Intervention
+	136, // 88: muster.api.v1.JobStatus.interruptions:type_name -> muster.api.v1.Interruptions
 	1,   // 89: muster.api.v1.JobStatus.ending_state:type_name -> muster.api.v1.JobState
 	57,  // 90: muster.api.v1.JobStatus.verified_checkpoints:type_name -> muster.api.v1.VerifiedCheckpoints
-	138, // 91: muster.api.v1.JobStatus.save_advice:type_name -> muster.api.v1.SaveAdvice
+	140, // 91: muster.api.v1.JobStatus.save_advice:type_name -> muster.api.v1.SaveAdvice
 	19,  // 92: muster.api.v1.Obstacle.kind:type_name -> muster.api.v1.Obstacle.Kind
 	20,  // 93: muster.api.v1.Obstacle.resource:type_name -> muster.api.v1.Obstacle.Resource
-	163, // 94: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
+	165, // 94: muster.api.v1.Job.revision:type_name -> muster.api.v1.Revision
 	55,  // 95: muster.api.v1.Job.spec:type_name -> muster.api.v1.JobSpec
 	59,  // 96: muster.api.v1.Job.owner:type_name -> muster.api.v1.JobOwner
 	60,  // 97: muster.api.v1.Job.status:type_name -> muster.api.v1.JobStatus
 	64,  // 98: muster.api.v1.Job.trace:type_name -> muster.api.v1.TraceContext
 	66,  // 99: muster.api.v1.NodeGroup.gres:type_name -> muster.api.v1.GresShare
 	65,  // 100: muster.api.v1.Placement.groups:type_name -> muster.api.v1.NodeGroup
-	156, // 101: muster.api.v1.SignalOrder.time:type_name -> google.protobuf.Timestamp
-	163, // 102: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
-	164, // 103: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
+	158, // 101: muster.api.v1.SignalOrder.time:type_name -> google.protobuf.Timestamp
+	165, // 102: muster.api.v1.Attempt.revision:type_name -> muster.api.v1.Revision
+	166, // 103: muster.api.v1.Attempt.fence:type_name -> muster.api.v1.Fence
 	12,  // 104: muster.api.v1.Attempt.state:type_name -> muster.api.v1.AttemptState
 	67,  // 105: muster.api.v1.Attempt.placement:type_name -> muster.api.v1.Placement
 	68,  // 106: muster.api.v1.Attempt.prepared:type_name -> muster.api.v1.PreparedNode
-	156, // 107: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
-	156, // 108: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
-	156, // 109: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
+	158, // 107: muster.api.v1.Attempt.place_time:type_name -> google.protobuf.Timestamp
+	158, // 108: muster.api.v1.Attempt.start_time:type_name -> google.protobuf.Timestamp
+	158, // 109: muster.api.v1.Attempt.end_time:type_name -> google.protobuf.Timestamp
 	3,   // 110: muster.api.v1.Attempt.failure:type_name -> muster.api.v1.FailureClass
 	69,  // 111: muster.api.v1.Attempt.signals:type_name -> muster.api.v1.SignalOrder
 	1,   // 112: muster.api.v1.Attempt.final_state:type_name -> muster.api.v1.JobState
-	81,  // 113: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
-	80,  // 114: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
-	81,  // 115: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
-	156, // 116: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
-	165, // 117: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
+	83,  // 113: muster.api.v1.Attempt.leftovers:type_name -> muster.api.v1.Leftover
+	82,  // 114: muster.api.v1.Attempt.unprepared:type_name -> muster.api.v1.UnpreparedNode
+	83,  // 115: muster.api.v1.Attempt.kept:type_name -> muster.api.v1.Leftover
+	158, // 116: muster.api.v1.Attempt.keep_until:type_name -> google.protobuf.Timestamp
+	167, // 117: muster.api.v1.Attempt.resume:type_name -> muster.api.v1.ResumePoint
 	4,   // 118: muster.api.v1.Attempt.action:type_name -> muster.api.v1.RecoveryAction
-	156, // 119: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
+	158, // 119: muster.api.v1.Attempt.fault_time:type_name -> google.protobuf.Timestamp
 	38,  // 120: muster.api.v1.Attempt.notice:type_name -> muster.api.v1.Notice
 	40,  // 121: muster.api.v1.Attempt.progress:type_name -> muster.api.v1.Progress
-	156, // 122: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
-	121, // 123: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
-	163, // 124: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
-	79,  // 125: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
-	165, // 126: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	73,  // 127: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
-	71,  // 128: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
-	125, // 129: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
-	133, // 130: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
-	145, // 131: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
-	139, // 132: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
-	143, // 133: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
-	144, // 134: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	98,  // 135: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
-	165, // 136: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
-	142, // 137: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
-	166, // 138: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	123, // 139: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
-	127, // 140: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
+	158, // 122: muster.api.v1.Attempt.charged_until:type_name -> google.protobuf.Timestamp
+	123, // 123: muster.api.v1.Attempt.suspension:type_name -> muster.api.v1.Suspension
+	165, // 124: muster.api.v1.Attempt.publications:type_name -> muster.api.v1.Revision
+	81,  // 125: muster.api.v1.Attempt.infrastructure_faults:type_name -> muster.api.v1.InfrastructureFault
+	167, // 126: muster.api.v1.Attempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	75,  // 127: muster.api.v1.Attempt.membership:type_name -> muster.api.v1.NodeMembership
+	73,  // 128: muster.api.v1.Attempt.observations:type_name -> muster.api.v1.Observations
+	127, // 129: muster.api.v1.Attempt.diagnosis:type_name -> muster.api.v1.Diagnosis
+	135, // 130: muster.api.v1.Attempt.stopped_groups:type_name -> muster.api.v1.StoppedGroup
+	147, // 131: muster.api.v1.Attempt.hang:type_name -> muster.api.v1.HangReport
+	141, // 132: muster.api.v1.Attempt.samples:type_name -> muster.api.v1.ProgressSample
+	145, // 133: muster.api.v1.Attempt.bad_output:type_name -> muster.api.v1.BadOutput
+	146, // 134: muster.api.v1.Attempt.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	100, // 135: muster.api.v1.Attempt.restart:type_name -> muster.api.v1.RequestedRestart
+	167, // 136: muster.api.v1.Attempt.local_checkpoint:type_name -> muster.api.v1.ResumePoint
+	144, // 137: muster.api.v1.Attempt.warnings:type_name -> muster.api.v1.AttemptWarning
+	168, // 138: muster.api.v1.Attempt.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	125, // 139: muster.api.v1.Attempt.storage_fault:type_name -> muster.api.v1.StorageFault
+	129, // 140: muster.api.v1.Attempt.pair_search:type_name -> muster.api.v1.PairSearch
 	41,  // 141: muster.api.v1.Attempt.first_error:type_name -> muster.api.v1.ProgramError
 	32,  // 142: muster.api.v1.Attempt.watch:type_name -> muster.api.v1.ProgressWatch
-	145, // 143: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
-	145, // 144: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
-	167, // 145: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
-	168, // 146: muster.api.v1.Attempt.findings:type_name -> muster.api.v1.Finding
-	169, // 147: muster.api.v1.Attempt.training_end:type_name -> muster.api.v1.TrainingEnd
+	147, // 143: muster.api.v1.Attempt.inspection:type_name -> muster.api.v1.HangReport
+	147, // 144: muster.api.v1.Attempt.last_inspection:type_name -> muster.api.v1.HangReport
+	169, // 145: muster.api.v1.Attempt.drill:type_name -> muster.api.v1.Drill
+	170, // 146: muster.api.v1.Attempt.findings:type_name -> muster.api.v1.Finding
+	171, // 147: muster.api.v1.Attempt.training_end:type_name -> muster.api.v1.TrainingEnd
 	13,  // 148: muster.api.v1.Attempt.notice_sight:type_name -> muster.api.v1.NoticeSight
-	170, // 149: muster.api.v1.Attempt.roles:type_name -> muster.api.v1.AttemptRoles
-	83,  // 150: muster.api.v1.Attempt.spare_swaps:type_name -> muster.api.v1.SpareSwaps
-	156, // 151: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
-	72,  // 152: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
-	156, // 153: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
-	77,  // 154: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
-	75,  // 155: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
-	76,  // 156: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
-	74,  // 157: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
-	156, // 158: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
-	21,  // 159: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
-	156, // 160: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
-	156, // 161: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
-	156, // 162: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
-	156, // 163: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
-	78,  // 164: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
-	78,  // 165: muster.api.v1.NodeChange.added:type_name -> muster.api.v1.ReleasedResources
-	14,  // 166: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
-	156, // 167: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
-	66,  // 168: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
-	82,  // 169: muster.api.v1.Leftover.warmth:type_name -> muster.api.v1.Warmth
-	22,  // 170: muster.api.v1.Warmth.state:type_name -> muster.api.v1.Warmth.State
-	81,  // 171: muster.api.v1.SpareSwaps.rejected:type_name -> muster.api.v1.Leftover
-	85,  // 172: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
-	55,  // 173: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
-	152, // 174: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
-	85,  // 175: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
-	87,  // 176: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
-	163, // 177: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
-	171, // 178: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
-	91,  // 179: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	171, // 180: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	163, // 181: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
-	1,   // 182: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
-	156, // 183: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
-	156, // 184: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
-	90,  // 185: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
-	100, // 186: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
-	156, // 187: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
-	156, // 188: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
-	45,  // 189: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
-	93,  // 190: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
-	99,  // 191: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
-	94,  // 192: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
-	95,  // 193: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
-	96,  // 194: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
-	150, // 195: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
-	172, // 196: muster.api.v1.UpdateJobRequest.policy:type_name -> muster.api.v1.PolicyChange
-	173, // 197: muster.api.v1.UpdateJobRequest.role:type_name -> muster.api.v1.RoleChange
-	90,  // 198: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
-	55,  // 199: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
-	97,  // 200: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
-	36,  // 201: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
-	161, // 202: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
-	174, // 203: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
-	96,  // 204: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
-	156, // 205: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
-	58,  // 206: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
-	171, // 207: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
-	163, // 208: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
-	175, // 209: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
-	63,  // 210: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
-	70,  // 211: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
-	112, // 212: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
-	176, // 213: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
-	104, // 214: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
-	177, // 215: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
-	153, // 216: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
-	91,  // 217: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	178, // 218: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
-	175, // 219: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
-	63,  // 220: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
-	112, // 221: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
-	176, // 222: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
-	91,  // 223: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
-	163, // 224: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
-	63,  // 225: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
-	112, // 226: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
-	163, // 227: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
-	45,  // 228: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
-	48,  // 229: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
-	109, // 230: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
-	54,  // 231: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
-	110, // 232: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
-	163, // 233: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
-	109, // 234: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
-	15,  // 235: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
-	67,  // 236: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
-	179, // 237: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
-	156, // 238: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
-	156, // 239: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
-	156, // 240: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
-	68,  // 241: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
-	15,  // 242: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
-	111, // 243: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
-	156, // 244: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
-	156, // 245: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
-	44,  // 246: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
-	64,  // 247: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
-	49,  // 248: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
-	165, // 249: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
-	125, // 250: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
-	40,  // 251: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
-	41,  // 252: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
-	143, // 253: muster.api.v1.Step.divergence:type_name -> muster.api.v1.BadOutput
-	156, // 254: muster.api.v1.Step.end_order_time:type_name -> google.protobuf.Timestamp
-	121, // 255: muster.api.v1.Step.suspension:type_name -> muster.api.v1.Suspension
-	109, // 256: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
-	112, // 257: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
-	104, // 258: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	163, // 259: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
-	175, // 260: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
-	112, // 261: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
-	104, // 262: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
-	176, // 263: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
-	163, // 264: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
-	175, // 265: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
-	176, // 266: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
-	156, // 267: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	156, // 268: muster.api.v1.Suspension.resume_time:type_name -> google.protobuf.Timestamp
-	156, // 269: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
-	156, // 270: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
-	156, // 271: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
-	3,   // 272: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
-	126, // 273: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
-	156, // 274: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
-	3,   // 275: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
-	4,   // 276: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
-	23,  // 277: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
-	129, // 278: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
-	24,  // 279: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
-	154, // 280: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
-	155, // 281: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
-	155, // 282: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
-	25,  // 283: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
-	156, // 284: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
-	156, // 285: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
-	131, // 286: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
-	156, // 287: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
-	26,  // 288: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
-	156, // 289: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
-	156, // 290: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
-	156, // 291: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
-	156, // 292: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
-	27,  // 293: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
-	156, // 294: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
-	28,  // 295: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
-	156, // 296: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
-	156, // 297: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
-	140, // 298: muster.api.v1.ProgressSample.loss_range:type_name -> muster.api.v1.LossRange
-	141, // 299: muster.api.v1.LossRange.rise:type_name -> muster.api.v1.LossRise
-	29,  // 300: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
-	156, // 301: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
-	156, // 302: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
-	156, // 303: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
-	147, // 304: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
-	148, // 305: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
-	146, // 306: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
-	156, // 307: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
-	149, // 308: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
-	128, // 309: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
-	25,  // 310: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
-	84,  // 311: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
-	88,  // 312: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
-	92,  // 313: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
-	102, // 314: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
-	105, // 315: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
-	107, // 316: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
-	113, // 317: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
-	115, // 318: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
-	180, // 319: muster.api.v1.JobService.GetRoles:input_type -> muster.api.v1.GetRolesRequest
-	117, // 320: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
-	119, // 321: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
-	86,  // 322: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
-	89,  // 323: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
-	101, // 324: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
-	103, // 325: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
-	106, // 326: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
-	108, // 327: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
-	114, // 328: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
-	116, // 329: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
-	181, // 330: muster.api.v1.JobService.GetRoles:output_type -> muster.api.v1.GetRolesResponse
-	118, // 331: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
-	120, // 332: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
-	322, // [322:333] is the sub-list for method output_type
-	311, // [311:322] is the sub-list for method input_type
-	311, // [311:311] is the sub-list for extension type_name
-	311, // [311:311] is the sub-list for extension extendee
-	0,   // [0:311] is the sub-list for field type_name
+	172, // 149: muster.api.v1.Attempt.roles:type_name -> muster.api.v1.AttemptRoles
+	85,  // 150: muster.api.v1.Attempt.spare_swaps:type_name -> muster.api.v1.SpareSwaps
+	71,  // 151: muster.api.v1.Attempt.training_processes:type_name -> muster.api.v1.TrainingProcess
+	72,  // 152: muster.api.v1.Attempt.verdict:type_name -> muster.api.v1.Verdict
+	158, // 153: muster.api.v1.TrainingProcess.start_time:type_name -> google.protobuf.Timestamp
+	158, // 154: muster.api.v1.TrainingProcess.end_time:type_name -> google.protobuf.Timestamp
+	158, // 155: muster.api.v1.TrainingProcess.last_sign_time:type_name -> google.protobuf.Timestamp
+	173, // 156: muster.api.v1.TrainingProcess.exit:type_name -> muster.api.v1.TaskExit
+	171, // 157: muster.api.v1.TrainingProcess.reached:type_name -> muster.api.v1.TrainingEnd
+	158, // 158: muster.api.v1.Observations.time:type_name -> google.protobuf.Timestamp
+	74,  // 159: muster.api.v1.Observations.stragglers:type_name -> muster.api.v1.Straggler
+	158, // 160: muster.api.v1.Observations.gpus_idle_since:type_name -> google.protobuf.Timestamp
+	79,  // 161: muster.api.v1.NodeMembership.changes:type_name -> muster.api.v1.NodeChange
+	77,  // 162: muster.api.v1.NodeMembership.joined:type_name -> muster.api.v1.JoinedNode
+	78,  // 163: muster.api.v1.NodeMembership.drains:type_name -> muster.api.v1.DrainDeadline
+	76,  // 164: muster.api.v1.NodeMembership.reported:type_name -> muster.api.v1.ReportedNode
+	158, // 165: muster.api.v1.DrainDeadline.time:type_name -> google.protobuf.Timestamp
+	21,  // 166: muster.api.v1.NodeChange.cause:type_name -> muster.api.v1.NodeChange.Cause
+	158, // 167: muster.api.v1.NodeChange.time:type_name -> google.protobuf.Timestamp
+	158, // 168: muster.api.v1.NodeChange.fault_time:type_name -> google.protobuf.Timestamp
+	158, // 169: muster.api.v1.NodeChange.replace_time:type_name -> google.protobuf.Timestamp
+	158, // 170: muster.api.v1.NodeChange.restart_time:type_name -> google.protobuf.Timestamp
+	80,  // 171: muster.api.v1.NodeChange.released:type_name -> muster.api.v1.ReleasedResources
+	80,  // 172: muster.api.v1.NodeChange.added:type_name -> muster.api.v1.ReleasedResources
+	14,  // 173: muster.api.v1.InfrastructureFault.kind:type_name -> muster.api.v1.InfrastructureFaultKind
+	158, // 174: muster.api.v1.InfrastructureFault.time:type_name -> google.protobuf.Timestamp
+	66,  // 175: muster.api.v1.Leftover.gres:type_name -> muster.api.v1.GresShare
+	84,  // 176: muster.api.v1.Leftover.warmth:type_name -> muster.api.v1.Warmth
+	22,  // 177: muster.api.v1.Warmth.state:type_name -> muster.api.v1.Warmth.State
+	83,  // 178: muster.api.v1.SpareSwaps.rejected:type_name -> muster.api.v1.Leftover
+	87,  // 179: muster.api.v1.SubmitJobsRequest.jobs:type_name -> muster.api.v1.JobSubmission
+	55,  // 180: muster.api.v1.JobSubmission.spec:type_name -> muster.api.v1.JobSpec
+	154, // 181: muster.api.v1.JobSubmission.env:type_name -> muster.api.v1.JobSubmission.EnvEntry
+	87,  // 182: muster.api.v1.JobSubmission.evaluation:type_name -> muster.api.v1.JobSubmission
+	89,  // 183: muster.api.v1.SubmitJobsResponse.results:type_name -> muster.api.v1.SubmitResult
+	165, // 184: muster.api.v1.SubmitJobsResponse.revision:type_name -> muster.api.v1.Revision
+	174, // 185: muster.api.v1.SubmitResult.refusal:type_name -> muster.api.v1.ErrorDetail
+	93,  // 186: muster.api.v1.CancelJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	174, // 187: muster.api.v1.CancelJobsResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	165, // 188: muster.api.v1.CancelJobsResponse.revision:type_name -> muster.api.v1.Revision
+	1,   // 189: muster.api.v1.JobFilter.states:type_name -> muster.api.v1.JobState
+	158, // 190: muster.api.v1.JobFilter.ended_since:type_name -> google.protobuf.Timestamp
+	158, // 191: muster.api.v1.JobFilter.submitted_before:type_name -> google.protobuf.Timestamp
+	92,  // 192: muster.api.v1.JobFilter.elements:type_name -> muster.api.v1.ArrayElements
+	102, // 193: muster.api.v1.UpdateJobRequest.dependency:type_name -> muster.api.v1.DependencyChange
+	158, // 194: muster.api.v1.UpdateJobRequest.begin_time:type_name -> google.protobuf.Timestamp
+	158, // 195: muster.api.v1.UpdateJobRequest.deadline:type_name -> google.protobuf.Timestamp
+	45,  // 196: muster.api.v1.UpdateJobRequest.resources:type_name -> muster.api.v1.ResourceRequest
+	95,  // 197: muster.api.v1.UpdateJobRequest.edit:type_name -> muster.api.v1.JobEdit
+	101, // 198: muster.api.v1.UpdateJobRequest.step_time_limit:type_name -> muster.api.v1.StepTimeLimit
+	96,  // 199: muster.api.v1.UpdateJobRequest.resize:type_name -> muster.api.v1.JobResize
+	97,  // 200: muster.api.v1.UpdateJobRequest.replace:type_name -> muster.api.v1.NodeReport
+	98,  // 201: muster.api.v1.UpdateJobRequest.restart:type_name -> muster.api.v1.RestartRequest
+	152, // 202: muster.api.v1.UpdateJobRequest.annotation:type_name -> muster.api.v1.JobAnnotation
+	175, // 203: muster.api.v1.UpdateJobRequest.policy:type_name -> muster.api.v1.PolicyChange
+	176, // 204: muster.api.v1.UpdateJobRequest.role:type_name -> muster.api.v1.RoleChange
+	92,  // 205: muster.api.v1.UpdateJobRequest.elements:type_name -> muster.api.v1.ArrayElements
+	55,  // 206: muster.api.v1.JobEdit.values:type_name -> muster.api.v1.JobSpec
+	99,  // 207: muster.api.v1.RestartRequest.arguments:type_name -> muster.api.v1.ScriptArguments
+	36,  // 208: muster.api.v1.RestartRequest.recovery:type_name -> muster.api.v1.RecoveryPolicy
+	163, // 209: muster.api.v1.RestartRequest.checkpoint:type_name -> muster.api.v1.CheckpointOptions
+	177, // 210: muster.api.v1.RestartRequest.drill:type_name -> muster.api.v1.Drill.Kind
+	98,  // 211: muster.api.v1.RequestedRestart.pending:type_name -> muster.api.v1.RestartRequest
+	158, // 212: muster.api.v1.RequestedRestart.apply_time:type_name -> google.protobuf.Timestamp
+	58,  // 213: muster.api.v1.DependencyChange.dependencies:type_name -> muster.api.v1.Dependency
+	174, // 214: muster.api.v1.UpdateJobResponse.refusals:type_name -> muster.api.v1.ErrorDetail
+	165, // 215: muster.api.v1.UpdateJobResponse.revision:type_name -> muster.api.v1.Revision
+	178, // 216: muster.api.v1.GetJobRequest.read:type_name -> muster.api.v1.ReadOptions
+	63,  // 217: muster.api.v1.GetJobResponse.job:type_name -> muster.api.v1.Job
+	70,  // 218: muster.api.v1.GetJobResponse.attempts:type_name -> muster.api.v1.Attempt
+	114, // 219: muster.api.v1.GetJobResponse.steps:type_name -> muster.api.v1.Step
+	179, // 220: muster.api.v1.GetJobResponse.info:type_name -> muster.api.v1.ReadInfo
+	106, // 221: muster.api.v1.GetJobResponse.shares:type_name -> muster.api.v1.NodeShare
+	180, // 222: muster.api.v1.GetJobResponse.protection:type_name -> muster.api.v1.Protection
+	155, // 223: muster.api.v1.NodeShare.gres:type_name -> muster.api.v1.NodeShare.GresEntry
+	93,  // 224: muster.api.v1.ListJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	181, // 225: muster.api.v1.ListJobsRequest.page:type_name -> muster.api.v1.Page
+	178, // 226: muster.api.v1.ListJobsRequest.read:type_name -> muster.api.v1.ReadOptions
+	63,  // 227: muster.api.v1.ListJobsResponse.jobs:type_name -> muster.api.v1.Job
+	114, // 228: muster.api.v1.ListJobsResponse.steps:type_name -> muster.api.v1.Step
+	179, // 229: muster.api.v1.ListJobsResponse.info:type_name -> muster.api.v1.ReadInfo
+	93,  // 230: muster.api.v1.WatchJobsRequest.filter:type_name -> muster.api.v1.JobFilter
+	165, // 231: muster.api.v1.WatchJobsRequest.after:type_name -> muster.api.v1.Revision
+	63,  // 232: muster.api.v1.WatchJobsResponse.jobs:type_name -> muster.api.v1.Job
+	114, // 233: muster.api.v1.WatchJobsResponse.steps:type_name -> muster.api.v1.Step
+	165, // 234: muster.api.v1.WatchJobsResponse.revision:type_name -> muster.api.v1.Revision
+	45,  // 235: muster.api.v1.StepSpec.resources:type_name -> muster.api.v1.ResourceRequest
+	48,  // 236: muster.api.v1.StepSpec.task_options:type_name -> muster.api.v1.TaskOptions
+	111, // 237: muster.api.v1.StepSpec.parts:type_name -> muster.api.v1.StepSpec
+	54,  // 238: muster.api.v1.StepSpec.warn_signal:type_name -> muster.api.v1.WarnSignal
+	112, // 239: muster.api.v1.StepSpec.group:type_name -> muster.api.v1.StepGroup
+	165, // 240: muster.api.v1.Step.revision:type_name -> muster.api.v1.Revision
+	111, // 241: muster.api.v1.Step.spec:type_name -> muster.api.v1.StepSpec
+	15,  // 242: muster.api.v1.Step.state:type_name -> muster.api.v1.StepState
+	67,  // 243: muster.api.v1.Step.placement:type_name -> muster.api.v1.Placement
+	173, // 244: muster.api.v1.Step.exits:type_name -> muster.api.v1.TaskExit
+	158, // 245: muster.api.v1.Step.create_time:type_name -> google.protobuf.Timestamp
+	158, // 246: muster.api.v1.Step.start_time:type_name -> google.protobuf.Timestamp
+	158, // 247: muster.api.v1.Step.end_time:type_name -> google.protobuf.Timestamp
+	68,  // 248: muster.api.v1.Step.prepared:type_name -> muster.api.v1.PreparedNode
+	15,  // 249: muster.api.v1.Step.final_state:type_name -> muster.api.v1.StepState
+	113, // 250: muster.api.v1.Step.usage:type_name -> muster.api.v1.StepUsage
+	158, // 251: muster.api.v1.Step.first_exec_time:type_name -> google.protobuf.Timestamp
+	158, // 252: muster.api.v1.Step.last_exec_time:type_name -> google.protobuf.Timestamp
+	44,  // 253: muster.api.v1.Step.first_failure:type_name -> muster.api.v1.FailedTask
+	64,  // 254: muster.api.v1.Step.trace:type_name -> muster.api.v1.TraceContext
+	49,  // 255: muster.api.v1.Step.containers:type_name -> muster.api.v1.Container
+	167, // 256: muster.api.v1.Step.resume:type_name -> muster.api.v1.ResumePoint
+	127, // 257: muster.api.v1.Step.diagnosis:type_name -> muster.api.v1.Diagnosis
+	40,  // 258: muster.api.v1.Step.progress:type_name -> muster.api.v1.Progress
+	41,  // 259: muster.api.v1.Step.first_error:type_name -> muster.api.v1.ProgramError
+	145, // 260: muster.api.v1.Step.divergence:type_name -> muster.api.v1.BadOutput
+	158, // 261: muster.api.v1.Step.end_order_time:type_name -> google.protobuf.Timestamp
+	123, // 262: muster.api.v1.Step.suspension:type_name -> muster.api.v1.Suspension
+	111, // 263: muster.api.v1.CreateStepRequest.spec:type_name -> muster.api.v1.StepSpec
+	114, // 264: muster.api.v1.CreateStepResponse.step:type_name -> muster.api.v1.Step
+	106, // 265: muster.api.v1.CreateStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	165, // 266: muster.api.v1.CreateStepResponse.revision:type_name -> muster.api.v1.Revision
+	178, // 267: muster.api.v1.GetStepRequest.read:type_name -> muster.api.v1.ReadOptions
+	114, // 268: muster.api.v1.GetStepResponse.step:type_name -> muster.api.v1.Step
+	106, // 269: muster.api.v1.GetStepResponse.shares:type_name -> muster.api.v1.NodeShare
+	179, // 270: muster.api.v1.GetStepResponse.info:type_name -> muster.api.v1.ReadInfo
+	165, // 271: muster.api.v1.PublishOutputsResponse.revision:type_name -> muster.api.v1.Revision
+	178, // 272: muster.api.v1.GetOutputsRequest.read:type_name -> muster.api.v1.ReadOptions
+	179, // 273: muster.api.v1.GetOutputsResponse.info:type_name -> muster.api.v1.ReadInfo
+	158, // 274: muster.api.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	158, // 275: muster.api.v1.Suspension.resume_time:type_name -> google.protobuf.Timestamp
+	158, // 276: muster.api.v1.PreemptionTimes.eligible_time:type_name -> google.protobuf.Timestamp
+	158, // 277: muster.api.v1.PreemptionTimes.time:type_name -> google.protobuf.Timestamp
+	158, // 278: muster.api.v1.PreemptionTimes.grace_end_time:type_name -> google.protobuf.Timestamp
+	3,   // 279: muster.api.v1.Diagnosis.symptom:type_name -> muster.api.v1.FailureClass
+	128, // 280: muster.api.v1.Diagnosis.evidence:type_name -> muster.api.v1.Evidence
+	158, // 281: muster.api.v1.Diagnosis.deadline:type_name -> google.protobuf.Timestamp
+	3,   // 282: muster.api.v1.Diagnosis.failure:type_name -> muster.api.v1.FailureClass
+	4,   // 283: muster.api.v1.Diagnosis.action:type_name -> muster.api.v1.RecoveryAction
+	23,  // 284: muster.api.v1.Diagnosis.remedy:type_name -> muster.api.v1.Diagnosis.Remedy
+	131, // 285: muster.api.v1.Diagnosis.streak:type_name -> muster.api.v1.FailureStreak
+	24,  // 286: muster.api.v1.Evidence.kind:type_name -> muster.api.v1.Evidence.Kind
+	156, // 287: muster.api.v1.PairSearch.members:type_name -> muster.api.v1.PairSearch.Member
+	157, // 288: muster.api.v1.PairSearch.running:type_name -> muster.api.v1.PairSearch.Test
+	157, // 289: muster.api.v1.PairSearch.finished:type_name -> muster.api.v1.PairSearch.Test
+	25,  // 290: muster.api.v1.PairAnswer.result:type_name -> muster.api.v1.PairAnswer.Result
+	158, // 291: muster.api.v1.PairAnswer.start_time:type_name -> google.protobuf.Timestamp
+	158, // 292: muster.api.v1.FailureStreak.first_pause_time:type_name -> google.protobuf.Timestamp
+	133, // 293: muster.api.v1.AvoidedNode.suspicion:type_name -> muster.api.v1.Suspicion
+	158, // 294: muster.api.v1.Suspicion.time:type_name -> google.protobuf.Timestamp
+	26,  // 295: muster.api.v1.CheckpointTrial.phase:type_name -> muster.api.v1.CheckpointTrial.Phase
+	158, // 296: muster.api.v1.Interruptions.first_time:type_name -> google.protobuf.Timestamp
+	158, // 297: muster.api.v1.Interruptions.last_time:type_name -> google.protobuf.Timestamp
+	158, // 298: muster.api.v1.Interruptions.announce_time:type_name -> google.protobuf.Timestamp
+	158, // 299: muster.api.v1.Interruptions.recover_time:type_name -> google.protobuf.Timestamp
+	27,  // 300: muster.api.v1.Intervention.kind:type_name -> muster.api.v1.Intervention.Kind
+	158, // 301: muster.api.v1.Intervention.time:type_name -> google.protobuf.Timestamp
+	28,  // 302: muster.api.v1.TimeCap.cause:type_name -> muster.api.v1.TimeCap.Cause
+	158, // 303: muster.api.v1.EndWarning.end_time:type_name -> google.protobuf.Timestamp
+	158, // 304: muster.api.v1.ProgressSample.time:type_name -> google.protobuf.Timestamp
+	142, // 305: muster.api.v1.ProgressSample.loss_range:type_name -> muster.api.v1.LossRange
+	143, // 306: muster.api.v1.LossRange.rise:type_name -> muster.api.v1.LossRise
+	29,  // 307: muster.api.v1.AttemptWarning.kind:type_name -> muster.api.v1.AttemptWarning.Kind
+	158, // 308: muster.api.v1.BadOutput.good_time:type_name -> google.protobuf.Timestamp
+	158, // 309: muster.api.v1.HangReport.deadline:type_name -> google.protobuf.Timestamp
+	158, // 310: muster.api.v1.HangReport.last_time:type_name -> google.protobuf.Timestamp
+	149, // 311: muster.api.v1.HangReport.behind:type_name -> muster.api.v1.RankProgress
+	150, // 312: muster.api.v1.HangReport.groups:type_name -> muster.api.v1.StackGroup
+	148, // 313: muster.api.v1.HangReport.lags:type_name -> muster.api.v1.CollectiveLag
+	158, // 314: muster.api.v1.RankProgress.time:type_name -> google.protobuf.Timestamp
+	151, // 315: muster.api.v1.StackGroup.stacks:type_name -> muster.api.v1.Stack
+	130, // 316: muster.api.v1.PairSearch.Member.answer:type_name -> muster.api.v1.PairAnswer
+	25,  // 317: muster.api.v1.PairSearch.Test.result:type_name -> muster.api.v1.PairAnswer.Result
+	86,  // 318: muster.api.v1.JobService.SubmitJobs:input_type -> muster.api.v1.SubmitJobsRequest
+	90,  // 319: muster.api.v1.JobService.CancelJobs:input_type -> muster.api.v1.CancelJobsRequest
+	94,  // 320: muster.api.v1.JobService.UpdateJob:input_type -> muster.api.v1.UpdateJobRequest
+	104, // 321: muster.api.v1.JobService.GetJob:input_type -> muster.api.v1.GetJobRequest
+	107, // 322: muster.api.v1.JobService.ListJobs:input_type -> muster.api.v1.ListJobsRequest
+	109, // 323: muster.api.v1.JobService.WatchJobs:input_type -> muster.api.v1.WatchJobsRequest
+	115, // 324: muster.api.v1.JobService.CreateStep:input_type -> muster.api.v1.CreateStepRequest
+	117, // 325: muster.api.v1.JobService.GetStep:input_type -> muster.api.v1.GetStepRequest
+	182, // 326: muster.api.v1.JobService.GetRoles:input_type -> muster.api.v1.GetRolesRequest
+	119, // 327: muster.api.v1.JobService.PublishOutputs:input_type -> muster.api.v1.PublishOutputsRequest
+	121, // 328: muster.api.v1.JobService.GetOutputs:input_type -> muster.api.v1.GetOutputsRequest
+	88,  // 329: muster.api.v1.JobService.SubmitJobs:output_type -> muster.api.v1.SubmitJobsResponse
+	91,  // 330: muster.api.v1.JobService.CancelJobs:output_type -> muster.api.v1.CancelJobsResponse
+	103, // 331: muster.api.v1.JobService.UpdateJob:output_type -> muster.api.v1.UpdateJobResponse
+	105, // 332: muster.api.v1.JobService.GetJob:output_type -> muster.api.v1.GetJobResponse
+	108, // 333: muster.api.v1.JobService.ListJobs:output_type -> muster.api.v1.ListJobsResponse
+	110, // 334: muster.api.v1.JobService.WatchJobs:output_type -> muster.api.v1.WatchJobsResponse
+	116, // 335: muster.api.v1.JobService.CreateStep:output_type -> muster.api.v1.CreateStepResponse
+	118, // 336: muster.api.v1.JobService.GetStep:output_type -> muster.api.v1.GetStepResponse
+	183, // 337: muster.api.v1.JobService.GetRoles:output_type -> muster.api.v1.GetRolesResponse
+	120, // 338: muster.api.v1.JobService.PublishOutputs:output_type -> muster.api.v1.PublishOutputsResponse
+	122, // 339: muster.api.v1.JobService.GetOutputs:output_type -> muster.api.v1.GetOutputsResponse
+	329, // [329:340] is the sub-list for method output_type
+	318, // [318:329] is the sub-list for method input_type
+	318, // [318:318] is the sub-list for extension type_name
+	318, // [318:318] is the sub-list for extension extendee
+	0,   // [0:318] is the sub-list for field type_name
 }
 
 func init() { lazyproto.Register(file_muster_api_v1_job_proto_init) }
@@ -17623,17 +18033,19 @@ func file_muster_api_v1_job_proto_init() {
 	file_muster_api_v1_job_proto_msgTypes[6].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[15].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[19].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[25].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[28].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[30].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[32].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[39].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[40].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[47].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[42].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[49].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[51].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[55].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[58].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[62].OneofWrappers = []any{
+	file_muster_api_v1_job_proto_msgTypes[53].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[57].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[60].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[64].OneofWrappers = []any{
 		(*UpdateJobRequest_Hold)(nil),
 		(*UpdateJobRequest_Requeue)(nil),
 		(*UpdateJobRequest_TimeLimitS)(nil),
@@ -17661,23 +18073,25 @@ func file_muster_api_v1_job_proto_init() {
 		(*UpdateJobRequest_Policy)(nil),
 		(*UpdateJobRequest_Role)(nil),
 	}
-	file_muster_api_v1_job_proto_msgTypes[66].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[68].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[69].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[79].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[85].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[89].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[101].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[109].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[70].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[71].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[81].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[84].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[87].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[91].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[103].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[111].OneofWrappers = []any{}
 	file_muster_api_v1_job_proto_msgTypes[115].OneofWrappers = []any{}
-	file_muster_api_v1_job_proto_msgTypes[120].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[117].OneofWrappers = []any{}
+	file_muster_api_v1_job_proto_msgTypes[122].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_api_v1_job_proto_rawDesc), len(file_muster_api_v1_job_proto_rawDesc)),
 			NumEnums:      30,
-			NumMessages:   126,
+			NumMessages:   128,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -153,6 +153,7 @@ type Command struct {
 	//	*Command_ResolveDependencies
 	//	*Command_ReviewRoles
 	//	*Command_AdviseSaves
+	//	*Command_JudgeAttempt
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -782,6 +783,15 @@ func (x *Command) GetAdviseSaves() *AdviseSaves {
 	return nil
 }
 
+func (x *Command) GetJudgeAttempt() *JudgeAttempt {
+	if x != nil {
+		if x, ok := x.Op.(*Command_JudgeAttempt); ok {
+			return x.JudgeAttempt
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1081,6 +1091,11 @@ type Command_AdviseSaves struct {
 	AdviseSaves *AdviseSaves `protobuf:"bytes,760,opt,name=advise_saves,json=adviseSaves,proto3,oneof"`
 }
 
+type Command_JudgeAttempt struct {
+	// Carry out the leader's verdict on an attempt's trainings (feature level 14).
+	JudgeAttempt *JudgeAttempt `protobuf:"bytes,770,opt,name=judge_attempt,json=judgeAttempt,proto3,oneof"`
+}
+
 func (*Command_SubmitJobs) isCommand_Op() {}
 
 func (*Command_CancelJobs) isCommand_Op() {}
@@ -1199,6 +1214,354 @@ func (*Command_ReviewRoles) isCommand_Op() {}
 
 func (*Command_AdviseSaves) isCommand_Op() {}
 
+func (*Command_JudgeAttempt) isCommand_Op() {}
+
+// JudgeAttempt has a verdict, and what follows from it. It is refused if the attempt or its job's ledger has changed since.
+type JudgeAttempt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Job id.
+	JobId uint32 `protobuf:"varint,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// Attempt.
+	Attempt uint32 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The attempt's revision that was judged.
+	Revision *v1.Revision `protobuf:"bytes,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The ledger's revision that was judged; unset if the job has no ledger.
+	LedgerRevision *v1.Revision `protobuf:"bytes,4,opt,name=ledger_revision,json=ledgerRevision,proto3" json:"ledger_revision,omitempty"`
+	// It is stored with the attempt.
+	Verdict *v1.Verdict `protobuf:"bytes,5,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	// It is recorded with the response of the job's policy; only kind and message count. It may be unset.
+	Finding *v1.Finding `protobuf:"bytes,6,opt,name=finding,proto3" json:"finding,omitempty"`
+	// It may be unset.
+	Warning *v1.AttemptWarning `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`
+	// How a running attempt ends. If it is unset, an attempt that awaits the verdict completes, and any other goes on.
+	End *JudgedEnd `protobuf:"bytes,8,opt,name=end,proto3" json:"end,omitempty"`
+	// Paths of saves that follow a training which had not finished.
+	StalePaths []string `protobuf:"bytes,9,rep,name=stale_paths,json=stalePaths,proto3" json:"stale_paths,omitempty"`
+	// Paths of saves that have turned out to hold a divergence.
+	DivergedPaths []string `protobuf:"bytes,10,rep,name=diverged_paths,json=divergedPaths,proto3" json:"diverged_paths,omitempty"`
+	// The divergences of the attempt, each with the saves that it may have spoiled.
+	Divergences []*JudgedDivergence `protobuf:"bytes,11,rep,name=divergences,proto3" json:"divergences,omitempty"`
+	// The steps of the attempt that have trained.
+	Steps         []*JudgedStep `protobuf:"bytes,12,rep,name=steps,proto3" json:"steps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JudgeAttempt) Reset() {
+	*x = JudgeAttempt{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JudgeAttempt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JudgeAttempt) ProtoMessage() {}
+
+func (x *JudgeAttempt) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JudgeAttempt.ProtoReflect.Descriptor instead.
+func (*JudgeAttempt) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *JudgeAttempt) GetJobId() uint32 {
+	if x != nil {
+		return x.JobId
+	}
+	return 0
+}
+
+func (x *JudgeAttempt) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *JudgeAttempt) GetRevision() *v1.Revision {
+	if x != nil {
+		return x.Revision
+	}
+	return nil
+}
+
+func (x *JudgeAttempt) GetLedgerRevision() *v1.Revision {
+	if x != nil {
+		return x.LedgerRevision
+	}
+	return nil
+}
+
+func (x *JudgeAttempt) GetVerdict() *v1.Verdict {
+	if x != nil {
+		return x.Verdict
+	}
+	return nil
+}
+
+func (x *JudgeAttempt) GetFinding() *v1.Finding {
+	if x != nil {
+		return x.Finding
+	}
+	return nil
+}
+
+func (x *JudgeAttempt) GetWarning() *v1.AttemptWarning {
+	if x != nil {
+		return x.Warning
+	}
+	return nil
+}
+
+func (x *JudgeAttempt) GetEnd() *JudgedEnd {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *JudgeAttempt) GetStalePaths() []string {
+	if x != nil {
+		return x.StalePaths
+	}
+	return nil
+}
+
+func (x *JudgeAttempt) GetDivergedPaths() []string {
+	if x != nil {
+		return x.DivergedPaths
+	}
+	return nil
+}
+
+func (x *JudgeAttempt) GetDivergences() []*JudgedDivergence {
+	if x != nil {
+		return x.Divergences
+	}
+	return nil
+}
+
+func (x *JudgeAttempt) GetSteps() []*JudgedStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+// JudgedEnd is the end of an attempt that has not succeeded.
+type JudgedEnd struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its class; required.
+	Failure v1.FailureClass `protobuf:"varint,1,opt,name=failure,proto3,enum=muster.api.v1.FailureClass" json:"failure,omitempty"`
+	// The cause.
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// Exit code.
+	ExitCode uint32 `protobuf:"varint,3,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
+	// Signal.
+	ExitSignal uint32 `protobuf:"varint,4,opt,name=exit_signal,json=exitSignal,proto3" json:"exit_signal,omitempty"`
+	// A requeued job keeps its nodes.
+	IsRestart bool `protobuf:"varint,5,opt,name=is_restart,json=isRestart,proto3" json:"is_restart,omitempty"`
+	// Set if it ends for a divergence.
+	BadOutput     *v1.BadOutput `protobuf:"bytes,6,opt,name=bad_output,json=badOutput,proto3" json:"bad_output,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JudgedEnd) Reset() {
+	*x = JudgedEnd{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JudgedEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JudgedEnd) ProtoMessage() {}
+
+func (x *JudgedEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JudgedEnd.ProtoReflect.Descriptor instead.
+func (*JudgedEnd) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *JudgedEnd) GetFailure() v1.FailureClass {
+	if x != nil {
+		return x.Failure
+	}
+	return v1.FailureClass(0)
+}
+
+func (x *JudgedEnd) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *JudgedEnd) GetExitCode() uint32 {
+	if x != nil {
+		return x.ExitCode
+	}
+	return 0
+}
+
+func (x *JudgedEnd) GetExitSignal() uint32 {
+	if x != nil {
+		return x.ExitSignal
+	}
+	return 0
+}
+
+func (x *JudgedEnd) GetIsRestart() bool {
+	if x != nil {
+		return x.IsRestart
+	}
+	return false
+}
+
+func (x *JudgedEnd) GetBadOutput() *v1.BadOutput {
+	if x != nil {
+		return x.BadOutput
+	}
+	return nil
+}
+
+// JudgedDivergence ties a failure in the output to one training.
+type JudgedDivergence struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The failure.
+	BadOutput *v1.BadOutput `protobuf:"bytes,1,opt,name=bad_output,json=badOutput,proto3" json:"bad_output,omitempty"`
+	// Paths of that training's saves.
+	Paths         []string `protobuf:"bytes,2,rep,name=paths,proto3" json:"paths,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JudgedDivergence) Reset() {
+	*x = JudgedDivergence{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JudgedDivergence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JudgedDivergence) ProtoMessage() {}
+
+func (x *JudgedDivergence) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JudgedDivergence.ProtoReflect.Descriptor instead.
+func (*JudgedDivergence) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *JudgedDivergence) GetBadOutput() *v1.BadOutput {
+	if x != nil {
+		return x.BadOutput
+	}
+	return nil
+}
+
+func (x *JudgedDivergence) GetPaths() []string {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
+}
+
+// JudgedStep has the value of Step.training_directory.
+type JudgedStep struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Step id.
+	Id uint32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The value.
+	Directory     uint64 `protobuf:"fixed64,2,opt,name=directory,proto3" json:"directory,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JudgedStep) Reset() {
+	*x = JudgedStep{}
+	mi := &file_muster_log_v1_log_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JudgedStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JudgedStep) ProtoMessage() {}
+
+func (x *JudgedStep) ProtoReflect() protoreflect.Message {
+	mi := &file_muster_log_v1_log_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JudgedStep.ProtoReflect.Descriptor instead.
+func (*JudgedStep) Descriptor() ([]byte, []int) {
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *JudgedStep) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *JudgedStep) GetDirectory() uint64 {
+	if x != nil {
+		return x.Directory
+	}
+	return 0
+}
+
 // ObserveAttempt replaces the observations of a running attempt.
 type ObserveAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1216,7 +1579,7 @@ type ObserveAttempt struct {
 
 func (x *ObserveAttempt) Reset() {
 	*x = ObserveAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[2]
+	mi := &file_muster_log_v1_log_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1228,7 +1591,7 @@ func (x *ObserveAttempt) String() string {
 func (*ObserveAttempt) ProtoMessage() {}
 
 func (x *ObserveAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[2]
+	mi := &file_muster_log_v1_log_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1241,7 +1604,7 @@ func (x *ObserveAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObserveAttempt.ProtoReflect.Descriptor instead.
 func (*ObserveAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{2}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ObserveAttempt) GetJobId() uint32 {
@@ -1295,7 +1658,7 @@ type ReplaceNodes struct {
 
 func (x *ReplaceNodes) Reset() {
 	*x = ReplaceNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[3]
+	mi := &file_muster_log_v1_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1670,7 @@ func (x *ReplaceNodes) String() string {
 func (*ReplaceNodes) ProtoMessage() {}
 
 func (x *ReplaceNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[3]
+	mi := &file_muster_log_v1_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1683,7 @@ func (x *ReplaceNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodes.ProtoReflect.Descriptor instead.
 func (*ReplaceNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{3}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReplaceNodes) GetJobId() uint32 {
@@ -1389,7 +1752,7 @@ type ChangeSpares struct {
 
 func (x *ChangeSpares) Reset() {
 	*x = ChangeSpares{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[4]
+	mi := &file_muster_log_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1764,7 @@ func (x *ChangeSpares) String() string {
 func (*ChangeSpares) ProtoMessage() {}
 
 func (x *ChangeSpares) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[4]
+	mi := &file_muster_log_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1777,7 @@ func (x *ChangeSpares) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSpares.ProtoReflect.Descriptor instead.
 func (*ChangeSpares) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{4}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ChangeSpares) GetJobId() uint32 {
@@ -1480,7 +1843,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[5]
+	mi := &file_muster_log_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1492,7 +1855,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[5]
+	mi := &file_muster_log_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1505,7 +1868,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Result) GetRefusal() *v1.ErrorDetail {
@@ -1614,7 +1977,7 @@ type Remainder struct {
 
 func (x *Remainder) Reset() {
 	*x = Remainder{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[6]
+	mi := &file_muster_log_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1626,7 +1989,7 @@ func (x *Remainder) String() string {
 func (*Remainder) ProtoMessage() {}
 
 func (x *Remainder) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[6]
+	mi := &file_muster_log_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1639,7 +2002,7 @@ func (x *Remainder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remainder.ProtoReflect.Descriptor instead.
 func (*Remainder) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Remainder) GetJobIds() []uint32 {
@@ -1680,7 +2043,7 @@ type Bookmark struct {
 
 func (x *Bookmark) Reset() {
 	*x = Bookmark{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[7]
+	mi := &file_muster_log_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +2055,7 @@ func (x *Bookmark) String() string {
 func (*Bookmark) ProtoMessage() {}
 
 func (x *Bookmark) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[7]
+	mi := &file_muster_log_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +2068,7 @@ func (x *Bookmark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bookmark.ProtoReflect.Descriptor instead.
 func (*Bookmark) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Bookmark) GetJobId() uint32 {
@@ -1745,7 +2108,7 @@ type ResolveDependencies struct {
 
 func (x *ResolveDependencies) Reset() {
 	*x = ResolveDependencies{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[8]
+	mi := &file_muster_log_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1757,7 +2120,7 @@ func (x *ResolveDependencies) String() string {
 func (*ResolveDependencies) ProtoMessage() {}
 
 func (x *ResolveDependencies) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[8]
+	mi := &file_muster_log_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1770,7 +2133,7 @@ func (x *ResolveDependencies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveDependencies.ProtoReflect.Descriptor instead.
 func (*ResolveDependencies) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 // DependencyReview says that a job or array has changed, and which of the jobs that wait for it have yet to be looked at.
@@ -1796,7 +2159,7 @@ type DependencyReview struct {
 
 func (x *DependencyReview) Reset() {
 	*x = DependencyReview{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[9]
+	mi := &file_muster_log_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1808,7 +2171,7 @@ func (x *DependencyReview) String() string {
 func (*DependencyReview) ProtoMessage() {}
 
 func (x *DependencyReview) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[9]
+	mi := &file_muster_log_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1821,7 +2184,7 @@ func (x *DependencyReview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DependencyReview.ProtoReflect.Descriptor instead.
 func (*DependencyReview) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DependencyReview) GetJobId() uint32 {
@@ -1896,7 +2259,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[10]
+	mi := &file_muster_log_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +2271,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[10]
+	mi := &file_muster_log_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +2284,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Bootstrap) GetConfiguration() *v1.Configuration {
@@ -1989,7 +2352,7 @@ type TermStart struct {
 
 func (x *TermStart) Reset() {
 	*x = TermStart{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[11]
+	mi := &file_muster_log_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2001,7 +2364,7 @@ func (x *TermStart) String() string {
 func (*TermStart) ProtoMessage() {}
 
 func (x *TermStart) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[11]
+	mi := &file_muster_log_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2014,7 +2377,7 @@ func (x *TermStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TermStart.ProtoReflect.Descriptor instead.
 func (*TermStart) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TermStart) GetTerm() uint64 {
@@ -2059,7 +2422,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[12]
+	mi := &file_muster_log_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2071,7 +2434,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[12]
+	mi := &file_muster_log_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2084,7 +2447,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Position) GetClusterId() string {
@@ -2150,7 +2513,7 @@ type Rollback struct {
 
 func (x *Rollback) Reset() {
 	*x = Rollback{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[13]
+	mi := &file_muster_log_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2525,7 @@ func (x *Rollback) String() string {
 func (*Rollback) ProtoMessage() {}
 
 func (x *Rollback) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[13]
+	mi := &file_muster_log_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2538,7 @@ func (x *Rollback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rollback.ProtoReflect.Descriptor instead.
 func (*Rollback) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Rollback) GetTime() *timestamppb.Timestamp {
@@ -2237,7 +2600,7 @@ type SubmitJobs struct {
 
 func (x *SubmitJobs) Reset() {
 	*x = SubmitJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[14]
+	mi := &file_muster_log_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2249,7 +2612,7 @@ func (x *SubmitJobs) String() string {
 func (*SubmitJobs) ProtoMessage() {}
 
 func (x *SubmitJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[14]
+	mi := &file_muster_log_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2262,7 +2625,7 @@ func (x *SubmitJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJobs.ProtoReflect.Descriptor instead.
 func (*SubmitJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SubmitJobs) GetSpecs() []*v1.JobSpec {
@@ -2306,7 +2669,7 @@ type BlobContent struct {
 
 func (x *BlobContent) Reset() {
 	*x = BlobContent{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	mi := &file_muster_log_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2318,7 +2681,7 @@ func (x *BlobContent) String() string {
 func (*BlobContent) ProtoMessage() {}
 
 func (x *BlobContent) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[15]
+	mi := &file_muster_log_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2331,7 +2694,7 @@ func (x *BlobContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobContent.ProtoReflect.Descriptor instead.
 func (*BlobContent) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BlobContent) GetSha256() string {
@@ -2383,7 +2746,7 @@ type CancelJobs struct {
 
 func (x *CancelJobs) Reset() {
 	*x = CancelJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[16]
+	mi := &file_muster_log_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2758,7 @@ func (x *CancelJobs) String() string {
 func (*CancelJobs) ProtoMessage() {}
 
 func (x *CancelJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[16]
+	mi := &file_muster_log_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2771,7 @@ func (x *CancelJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobs.ProtoReflect.Descriptor instead.
 func (*CancelJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CancelJobs) GetJobIds() []uint32 {
@@ -2517,7 +2880,7 @@ type UpdateJobs struct {
 
 func (x *UpdateJobs) Reset() {
 	*x = UpdateJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[17]
+	mi := &file_muster_log_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2529,7 +2892,7 @@ func (x *UpdateJobs) String() string {
 func (*UpdateJobs) ProtoMessage() {}
 
 func (x *UpdateJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[17]
+	mi := &file_muster_log_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2542,7 +2905,7 @@ func (x *UpdateJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateJobs.ProtoReflect.Descriptor instead.
 func (*UpdateJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UpdateJobs) GetRequest() *v1.UpdateJobRequest {
@@ -2602,7 +2965,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[18]
+	mi := &file_muster_log_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2977,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[18]
+	mi := &file_muster_log_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2990,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Place) GetJobId() uint32 {
@@ -2737,7 +3100,7 @@ type PackedPorts struct {
 
 func (x *PackedPorts) Reset() {
 	*x = PackedPorts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[19]
+	mi := &file_muster_log_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2749,7 +3112,7 @@ func (x *PackedPorts) String() string {
 func (*PackedPorts) ProtoMessage() {}
 
 func (x *PackedPorts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[19]
+	mi := &file_muster_log_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2762,7 +3125,7 @@ func (x *PackedPorts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedPorts.ProtoReflect.Descriptor instead.
 func (*PackedPorts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PackedPorts) GetNodes() uint32 {
@@ -2809,7 +3172,7 @@ type StartAttempt struct {
 
 func (x *StartAttempt) Reset() {
 	*x = StartAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[20]
+	mi := &file_muster_log_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2821,7 +3184,7 @@ func (x *StartAttempt) String() string {
 func (*StartAttempt) ProtoMessage() {}
 
 func (x *StartAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[20]
+	mi := &file_muster_log_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2834,7 +3197,7 @@ func (x *StartAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAttempt.ProtoReflect.Descriptor instead.
 func (*StartAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StartAttempt) GetJobId() uint32 {
@@ -2903,7 +3266,7 @@ type ResumeCheck struct {
 
 func (x *ResumeCheck) Reset() {
 	*x = ResumeCheck{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[21]
+	mi := &file_muster_log_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2915,7 +3278,7 @@ func (x *ResumeCheck) String() string {
 func (*ResumeCheck) ProtoMessage() {}
 
 func (x *ResumeCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[21]
+	mi := &file_muster_log_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2928,7 +3291,7 @@ func (x *ResumeCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeCheck.ProtoReflect.Descriptor instead.
 func (*ResumeCheck) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ResumeCheck) GetPath() string {
@@ -2984,7 +3347,7 @@ type EndAttempt struct {
 
 func (x *EndAttempt) Reset() {
 	*x = EndAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[22]
+	mi := &file_muster_log_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2996,7 +3359,7 @@ func (x *EndAttempt) String() string {
 func (*EndAttempt) ProtoMessage() {}
 
 func (x *EndAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[22]
+	mi := &file_muster_log_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3009,7 +3372,7 @@ func (x *EndAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndAttempt.ProtoReflect.Descriptor instead.
 func (*EndAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *EndAttempt) GetJobId() uint32 {
@@ -3087,7 +3450,7 @@ type CreateStep struct {
 
 func (x *CreateStep) Reset() {
 	*x = CreateStep{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[23]
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3099,7 +3462,7 @@ func (x *CreateStep) String() string {
 func (*CreateStep) ProtoMessage() {}
 
 func (x *CreateStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[23]
+	mi := &file_muster_log_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3112,7 +3475,7 @@ func (x *CreateStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStep.ProtoReflect.Descriptor instead.
 func (*CreateStep) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CreateStep) GetJobId() uint32 {
@@ -3169,7 +3532,7 @@ type StartStep struct {
 
 func (x *StartStep) Reset() {
 	*x = StartStep{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[24]
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3181,7 +3544,7 @@ func (x *StartStep) String() string {
 func (*StartStep) ProtoMessage() {}
 
 func (x *StartStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[24]
+	mi := &file_muster_log_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3194,7 +3557,7 @@ func (x *StartStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartStep.ProtoReflect.Descriptor instead.
 func (*StartStep) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *StartStep) GetJobId() uint32 {
@@ -3253,7 +3616,7 @@ type EndStep struct {
 
 func (x *EndStep) Reset() {
 	*x = EndStep{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[25]
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3265,7 +3628,7 @@ func (x *EndStep) String() string {
 func (*EndStep) ProtoMessage() {}
 
 func (x *EndStep) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[25]
+	mi := &file_muster_log_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3278,7 +3641,7 @@ func (x *EndStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndStep.ProtoReflect.Descriptor instead.
 func (*EndStep) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *EndStep) GetJobId() uint32 {
@@ -3356,6 +3719,8 @@ type TaskReport struct {
 	//	*TaskReport_EvaluatedReplaced
 	//	*TaskReport_Readiness
 	//	*TaskReport_Warmth
+	//	*TaskReport_TrainingProcess
+	//	*TaskReport_HidesExits
 	Event         isTaskReport_Event `protobuf_oneof:"event"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3363,7 +3728,7 @@ type TaskReport struct {
 
 func (x *TaskReport) Reset() {
 	*x = TaskReport{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[26]
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3375,7 +3740,7 @@ func (x *TaskReport) String() string {
 func (*TaskReport) ProtoMessage() {}
 
 func (x *TaskReport) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[26]
+	mi := &file_muster_log_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3388,7 +3753,7 @@ func (x *TaskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskReport.ProtoReflect.Descriptor instead.
 func (*TaskReport) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TaskReport) GetJournalId() uint64 {
@@ -3599,6 +3964,24 @@ func (x *TaskReport) GetWarmth() *v1.Warmth {
 	return nil
 }
 
+func (x *TaskReport) GetTrainingProcess() *v1.TrainingProcess {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_TrainingProcess); ok {
+			return x.TrainingProcess
+		}
+	}
+	return nil
+}
+
+func (x *TaskReport) GetHidesExits() bool {
+	if x != nil {
+		if x, ok := x.Event.(*TaskReport_HidesExits); ok {
+			return x.HidesExits
+		}
+	}
+	return false
+}
+
 type isTaskReport_Event interface {
 	isTaskReport_Event()
 }
@@ -3703,6 +4086,16 @@ type TaskReport_Warmth struct {
 	Warmth *v1.Warmth `protobuf:"bytes,710,opt,name=warmth,proto3,oneof"`
 }
 
+type TaskReport_TrainingProcess struct {
+	// A process has provably trained. Its last report comes before the end of its step (feature level 14).
+	TrainingProcess *v1.TrainingProcess `protobuf:"bytes,720,opt,name=training_process,json=trainingProcess,proto3,oneof"`
+}
+
+type TaskReport_HidesExits struct {
+	// The node cannot see the exit status of processes other than tasks (feature level 14).
+	HidesExits bool `protobuf:"varint,721,opt,name=hides_exits,json=hidesExits,proto3,oneof"`
+}
+
 func (*TaskReport_StepEnded) isTaskReport_Event() {}
 
 func (*TaskReport_AttemptReaped) isTaskReport_Event() {}
@@ -3743,6 +4136,10 @@ func (*TaskReport_Readiness) isTaskReport_Event() {}
 
 func (*TaskReport_Warmth) isTaskReport_Event() {}
 
+func (*TaskReport_TrainingProcess) isTaskReport_Event() {}
+
+func (*TaskReport_HidesExits) isTaskReport_Event() {}
+
 // CheckpointSeen reports a checkpoint that the agent found in a directory that the job declared. It is entered under the line's fence.
 type CheckpointSeen struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3759,7 +4156,7 @@ type CheckpointSeen struct {
 
 func (x *CheckpointSeen) Reset() {
 	*x = CheckpointSeen{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3771,7 +4168,7 @@ func (x *CheckpointSeen) String() string {
 func (*CheckpointSeen) ProtoMessage() {}
 
 func (x *CheckpointSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[27]
+	mi := &file_muster_log_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3784,7 +4181,7 @@ func (x *CheckpointSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointSeen.ProtoReflect.Descriptor instead.
 func (*CheckpointSeen) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckpointSeen) GetCheckpoint() *v1.Checkpoint {
@@ -3826,7 +4223,7 @@ type Hung struct {
 
 func (x *Hung) Reset() {
 	*x = Hung{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3838,7 +4235,7 @@ func (x *Hung) String() string {
 func (*Hung) ProtoMessage() {}
 
 func (x *Hung) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[28]
+	mi := &file_muster_log_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3851,7 +4248,7 @@ func (x *Hung) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hung.ProtoReflect.Descriptor instead.
 func (*Hung) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Hung) GetSilentS() uint32 {
@@ -3912,7 +4309,7 @@ type Progressed struct {
 
 func (x *Progressed) Reset() {
 	*x = Progressed{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3924,7 +4321,7 @@ func (x *Progressed) String() string {
 func (*Progressed) ProtoMessage() {}
 
 func (x *Progressed) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[29]
+	mi := &file_muster_log_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3937,7 +4334,7 @@ func (x *Progressed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progressed.ProtoReflect.Descriptor instead.
 func (*Progressed) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Progressed) GetStep() uint64 {
@@ -4049,7 +4446,7 @@ type StepEnded struct {
 
 func (x *StepEnded) Reset() {
 	*x = StepEnded{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4061,7 +4458,7 @@ func (x *StepEnded) String() string {
 func (*StepEnded) ProtoMessage() {}
 
 func (x *StepEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[30]
+	mi := &file_muster_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4074,7 +4471,7 @@ func (x *StepEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepEnded.ProtoReflect.Descriptor instead.
 func (*StepEnded) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StepEnded) GetStepId() uint32 {
@@ -4193,7 +4590,7 @@ type AttemptReaped struct {
 
 func (x *AttemptReaped) Reset() {
 	*x = AttemptReaped{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4205,7 +4602,7 @@ func (x *AttemptReaped) String() string {
 func (*AttemptReaped) ProtoMessage() {}
 
 func (x *AttemptReaped) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[31]
+	mi := &file_muster_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4218,7 +4615,7 @@ func (x *AttemptReaped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptReaped.ProtoReflect.Descriptor instead.
 func (*AttemptReaped) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AttemptReaped) GetGpuUsage() *v1.GpuUsage {
@@ -4253,7 +4650,7 @@ type HangInspected struct {
 
 func (x *HangInspected) Reset() {
 	*x = HangInspected{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4265,7 +4662,7 @@ func (x *HangInspected) String() string {
 func (*HangInspected) ProtoMessage() {}
 
 func (x *HangInspected) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[32]
+	mi := &file_muster_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4278,7 +4675,7 @@ func (x *HangInspected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HangInspected.ProtoReflect.Descriptor instead.
 func (*HangInspected) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *HangInspected) GetNumber() uint32 {
@@ -4350,7 +4747,7 @@ type ReviewRepair struct {
 
 func (x *ReviewRepair) Reset() {
 	*x = ReviewRepair{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4759,7 @@ func (x *ReviewRepair) String() string {
 func (*ReviewRepair) ProtoMessage() {}
 
 func (x *ReviewRepair) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[33]
+	mi := &file_muster_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4772,7 @@ func (x *ReviewRepair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRepair.ProtoReflect.Descriptor instead.
 func (*ReviewRepair) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReviewRepair) GetNode() uint32 {
@@ -4409,7 +4806,7 @@ type PrepareFailed struct {
 
 func (x *PrepareFailed) Reset() {
 	*x = PrepareFailed{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +4818,7 @@ func (x *PrepareFailed) String() string {
 func (*PrepareFailed) ProtoMessage() {}
 
 func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[34]
+	mi := &file_muster_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +4831,7 @@ func (x *PrepareFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareFailed.ProtoReflect.Descriptor instead.
 func (*PrepareFailed) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PrepareFailed) GetStepId() uint32 {
@@ -4482,7 +4879,7 @@ type ReportTasks struct {
 
 func (x *ReportTasks) Reset() {
 	*x = ReportTasks{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4494,7 +4891,7 @@ func (x *ReportTasks) String() string {
 func (*ReportTasks) ProtoMessage() {}
 
 func (x *ReportTasks) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[35]
+	mi := &file_muster_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4507,7 +4904,7 @@ func (x *ReportTasks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportTasks.ProtoReflect.Descriptor instead.
 func (*ReportTasks) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReportTasks) GetNode() uint32 {
@@ -4559,7 +4956,7 @@ type ReportHealth struct {
 
 func (x *ReportHealth) Reset() {
 	*x = ReportHealth{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4571,7 +4968,7 @@ func (x *ReportHealth) String() string {
 func (*ReportHealth) ProtoMessage() {}
 
 func (x *ReportHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[36]
+	mi := &file_muster_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4584,7 +4981,7 @@ func (x *ReportHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportHealth.ProtoReflect.Descriptor instead.
 func (*ReportHealth) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReportHealth) GetNode() uint32 {
@@ -4652,7 +5049,7 @@ type JoinNode struct {
 
 func (x *JoinNode) Reset() {
 	*x = JoinNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4664,7 +5061,7 @@ func (x *JoinNode) String() string {
 func (*JoinNode) ProtoMessage() {}
 
 func (x *JoinNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[37]
+	mi := &file_muster_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4677,7 +5074,7 @@ func (x *JoinNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinNode.ProtoReflect.Descriptor instead.
 func (*JoinNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *JoinNode) GetSpec() *v1.NodeSpec {
@@ -4746,7 +5143,7 @@ type LoseNode struct {
 
 func (x *LoseNode) Reset() {
 	*x = LoseNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4758,7 +5155,7 @@ func (x *LoseNode) String() string {
 func (*LoseNode) ProtoMessage() {}
 
 func (x *LoseNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[38]
+	mi := &file_muster_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4771,7 +5168,7 @@ func (x *LoseNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoseNode.ProtoReflect.Descriptor instead.
 func (*LoseNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LoseNode) GetNode() uint32 {
@@ -4822,7 +5219,7 @@ type FenceNode struct {
 
 func (x *FenceNode) Reset() {
 	*x = FenceNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4834,7 +5231,7 @@ func (x *FenceNode) String() string {
 func (*FenceNode) ProtoMessage() {}
 
 func (x *FenceNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[39]
+	mi := &file_muster_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4847,7 +5244,7 @@ func (x *FenceNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceNode.ProtoReflect.Descriptor instead.
 func (*FenceNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *FenceNode) GetNode() uint32 {
@@ -4900,7 +5297,7 @@ type SuspectNode struct {
 
 func (x *SuspectNode) Reset() {
 	*x = SuspectNode{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4912,7 +5309,7 @@ func (x *SuspectNode) String() string {
 func (*SuspectNode) ProtoMessage() {}
 
 func (x *SuspectNode) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[40]
+	mi := &file_muster_log_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4925,7 +5322,7 @@ func (x *SuspectNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SuspectNode.ProtoReflect.Descriptor instead.
 func (*SuspectNode) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SuspectNode) GetNode() uint32 {
@@ -4960,7 +5357,7 @@ type AssignWitnesses struct {
 
 func (x *AssignWitnesses) Reset() {
 	*x = AssignWitnesses{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4972,7 +5369,7 @@ func (x *AssignWitnesses) String() string {
 func (*AssignWitnesses) ProtoMessage() {}
 
 func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[41]
+	mi := &file_muster_log_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4985,7 +5382,7 @@ func (x *AssignWitnesses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignWitnesses.ProtoReflect.Descriptor instead.
 func (*AssignWitnesses) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AssignWitnesses) GetChanges() []*WitnessChange {
@@ -5010,7 +5407,7 @@ type WitnessChange struct {
 
 func (x *WitnessChange) Reset() {
 	*x = WitnessChange{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5022,7 +5419,7 @@ func (x *WitnessChange) String() string {
 func (*WitnessChange) ProtoMessage() {}
 
 func (x *WitnessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[42]
+	mi := &file_muster_log_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5035,7 +5432,7 @@ func (x *WitnessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WitnessChange.ProtoReflect.Descriptor instead.
 func (*WitnessChange) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *WitnessChange) GetNode() uint32 {
@@ -5072,7 +5469,7 @@ type Outage struct {
 
 func (x *Outage) Reset() {
 	*x = Outage{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5084,7 +5481,7 @@ func (x *Outage) String() string {
 func (*Outage) ProtoMessage() {}
 
 func (x *Outage) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[43]
+	mi := &file_muster_log_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5097,7 +5494,7 @@ func (x *Outage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outage.ProtoReflect.Descriptor instead.
 func (*Outage) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Outage) GetStartTime() *timestamppb.Timestamp {
@@ -5127,7 +5524,7 @@ type CommitCheckpoint struct {
 
 func (x *CommitCheckpoint) Reset() {
 	*x = CommitCheckpoint{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5139,7 +5536,7 @@ func (x *CommitCheckpoint) String() string {
 func (*CommitCheckpoint) ProtoMessage() {}
 
 func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[44]
+	mi := &file_muster_log_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5152,7 +5549,7 @@ func (x *CommitCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCheckpoint.ProtoReflect.Descriptor instead.
 func (*CommitCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CommitCheckpoint) GetCheckpoint() *v1.Checkpoint {
@@ -5180,7 +5577,7 @@ type UpdateCheckpoint struct {
 
 func (x *UpdateCheckpoint) Reset() {
 	*x = UpdateCheckpoint{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5192,7 +5589,7 @@ func (x *UpdateCheckpoint) String() string {
 func (*UpdateCheckpoint) ProtoMessage() {}
 
 func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[45]
+	mi := &file_muster_log_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5205,7 +5602,7 @@ func (x *UpdateCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateCheckpoint.ProtoReflect.Descriptor instead.
 func (*UpdateCheckpoint) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *UpdateCheckpoint) GetRequest() *v1.UpdateCheckpointRequest {
@@ -5228,7 +5625,7 @@ type ReleaseNodes struct {
 
 func (x *ReleaseNodes) Reset() {
 	*x = ReleaseNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5240,7 +5637,7 @@ func (x *ReleaseNodes) String() string {
 func (*ReleaseNodes) ProtoMessage() {}
 
 func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[46]
+	mi := &file_muster_log_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5253,7 +5650,7 @@ func (x *ReleaseNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseNodes.ProtoReflect.Descriptor instead.
 func (*ReleaseNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReleaseNodes) GetJobId() uint32 {
@@ -5295,7 +5692,7 @@ type NoticeAttempt struct {
 
 func (x *NoticeAttempt) Reset() {
 	*x = NoticeAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5307,7 +5704,7 @@ func (x *NoticeAttempt) String() string {
 func (*NoticeAttempt) ProtoMessage() {}
 
 func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[47]
+	mi := &file_muster_log_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5320,7 +5717,7 @@ func (x *NoticeAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoticeAttempt.ProtoReflect.Descriptor instead.
 func (*NoticeAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *NoticeAttempt) GetJobId() uint32 {
@@ -5390,7 +5787,7 @@ type UpdateNodes struct {
 
 func (x *UpdateNodes) Reset() {
 	*x = UpdateNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5402,7 +5799,7 @@ func (x *UpdateNodes) String() string {
 func (*UpdateNodes) ProtoMessage() {}
 
 func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[48]
+	mi := &file_muster_log_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5415,7 +5812,7 @@ func (x *UpdateNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateNodes.ProtoReflect.Descriptor instead.
 func (*UpdateNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UpdateNodes) GetRequest() *v1.UpdateNodesRequest {
@@ -5444,7 +5841,7 @@ type AdministerNodes struct {
 
 func (x *AdministerNodes) Reset() {
 	*x = AdministerNodes{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5456,7 +5853,7 @@ func (x *AdministerNodes) String() string {
 func (*AdministerNodes) ProtoMessage() {}
 
 func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[49]
+	mi := &file_muster_log_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5469,7 +5866,7 @@ func (x *AdministerNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdministerNodes.ProtoReflect.Descriptor instead.
 func (*AdministerNodes) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AdministerNodes) GetRequest() isAdministerNodes_Request {
@@ -5582,7 +5979,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5594,7 +5991,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[50]
+	mi := &file_muster_log_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5607,7 +6004,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Configure) GetConfiguration() *v1.Configuration {
@@ -5656,7 +6053,7 @@ type PutBlob struct {
 
 func (x *PutBlob) Reset() {
 	*x = PutBlob{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5668,7 +6065,7 @@ func (x *PutBlob) String() string {
 func (*PutBlob) ProtoMessage() {}
 
 func (x *PutBlob) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[51]
+	mi := &file_muster_log_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5681,7 +6078,7 @@ func (x *PutBlob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBlob.ProtoReflect.Descriptor instead.
 func (*PutBlob) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PutBlob) GetPiece() *v1.PutBlobRequest {
@@ -5704,7 +6101,7 @@ type AnnounceMember struct {
 
 func (x *AnnounceMember) Reset() {
 	*x = AnnounceMember{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5716,7 +6113,7 @@ func (x *AnnounceMember) String() string {
 func (*AnnounceMember) ProtoMessage() {}
 
 func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[52]
+	mi := &file_muster_log_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5729,7 +6126,7 @@ func (x *AnnounceMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnounceMember.ProtoReflect.Descriptor instead.
 func (*AnnounceMember) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AnnounceMember) GetMember() *v1.Member {
@@ -5757,7 +6154,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5769,7 +6166,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[53]
+	mi := &file_muster_log_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5782,7 +6179,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RaiseLevel) GetLevel() uint32 {
@@ -5807,7 +6204,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5819,7 +6216,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[54]
+	mi := &file_muster_log_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5832,7 +6229,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Tick) GetMarkDigest() bool {
@@ -5869,7 +6266,7 @@ type ExplainJobs struct {
 
 func (x *ExplainJobs) Reset() {
 	*x = ExplainJobs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5881,7 +6278,7 @@ func (x *ExplainJobs) String() string {
 func (*ExplainJobs) ProtoMessage() {}
 
 func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[55]
+	mi := &file_muster_log_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5894,7 +6291,7 @@ func (x *ExplainJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainJobs.ProtoReflect.Descriptor instead.
 func (*ExplainJobs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ExplainJobs) GetReasons() []*JobReason {
@@ -5928,7 +6325,7 @@ type StepProgress struct {
 
 func (x *StepProgress) Reset() {
 	*x = StepProgress{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5940,7 +6337,7 @@ func (x *StepProgress) String() string {
 func (*StepProgress) ProtoMessage() {}
 
 func (x *StepProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[56]
+	mi := &file_muster_log_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5953,7 +6350,7 @@ func (x *StepProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepProgress.ProtoReflect.Descriptor instead.
 func (*StepProgress) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *StepProgress) GetJobId() uint32 {
@@ -6001,7 +6398,7 @@ type JobReason struct {
 
 func (x *JobReason) Reset() {
 	*x = JobReason{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6013,7 +6410,7 @@ func (x *JobReason) String() string {
 func (*JobReason) ProtoMessage() {}
 
 func (x *JobReason) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[57]
+	mi := &file_muster_log_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6026,7 +6423,7 @@ func (x *JobReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobReason.ProtoReflect.Descriptor instead.
 func (*JobReason) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *JobReason) GetJobId() uint32 {
@@ -6072,7 +6469,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6084,7 +6481,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[58]
+	mi := &file_muster_log_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6097,7 +6494,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Prune) GetJobIds() []uint32 {
@@ -6132,7 +6529,7 @@ type ChangeAccounts struct {
 
 func (x *ChangeAccounts) Reset() {
 	*x = ChangeAccounts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6144,7 +6541,7 @@ func (x *ChangeAccounts) String() string {
 func (*ChangeAccounts) ProtoMessage() {}
 
 func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[59]
+	mi := &file_muster_log_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6157,7 +6554,7 @@ func (x *ChangeAccounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccounts.ProtoReflect.Descriptor instead.
 func (*ChangeAccounts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ChangeAccounts) GetRequest() *v1.ChangeAccountsRequest {
@@ -6182,7 +6579,7 @@ type ChangeReservation struct {
 
 func (x *ChangeReservation) Reset() {
 	*x = ChangeReservation{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6194,7 +6591,7 @@ func (x *ChangeReservation) String() string {
 func (*ChangeReservation) ProtoMessage() {}
 
 func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[60]
+	mi := &file_muster_log_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6207,7 +6604,7 @@ func (x *ChangeReservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReservation.ProtoReflect.Descriptor instead.
 func (*ChangeReservation) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ChangeReservation) GetRequest() *v1.ChangeReservationRequest {
@@ -6244,7 +6641,7 @@ type UserGroups struct {
 
 func (x *UserGroups) Reset() {
 	*x = UserGroups{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6256,7 +6653,7 @@ func (x *UserGroups) String() string {
 func (*UserGroups) ProtoMessage() {}
 
 func (x *UserGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[61]
+	mi := &file_muster_log_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6269,7 +6666,7 @@ func (x *UserGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserGroups.ProtoReflect.Descriptor instead.
 func (*UserGroups) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *UserGroups) GetUser() string {
@@ -6303,7 +6700,7 @@ type PublishOutputs struct {
 
 func (x *PublishOutputs) Reset() {
 	*x = PublishOutputs{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6315,7 +6712,7 @@ func (x *PublishOutputs) String() string {
 func (*PublishOutputs) ProtoMessage() {}
 
 func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[62]
+	mi := &file_muster_log_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6328,7 +6725,7 @@ func (x *PublishOutputs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishOutputs.ProtoReflect.Descriptor instead.
 func (*PublishOutputs) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PublishOutputs) GetJobId() uint32 {
@@ -6375,7 +6772,7 @@ type ChangeJoinToken struct {
 
 func (x *ChangeJoinToken) Reset() {
 	*x = ChangeJoinToken{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6387,7 +6784,7 @@ func (x *ChangeJoinToken) String() string {
 func (*ChangeJoinToken) ProtoMessage() {}
 
 func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[63]
+	mi := &file_muster_log_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6400,7 +6797,7 @@ func (x *ChangeJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeJoinToken.ProtoReflect.Descriptor instead.
 func (*ChangeJoinToken) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ChangeJoinToken) GetChange() isChangeJoinToken_Change {
@@ -6459,7 +6856,7 @@ type RegisterHost struct {
 
 func (x *RegisterHost) Reset() {
 	*x = RegisterHost{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6471,7 +6868,7 @@ func (x *RegisterHost) String() string {
 func (*RegisterHost) ProtoMessage() {}
 
 func (x *RegisterHost) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[64]
+	mi := &file_muster_log_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6484,7 +6881,7 @@ func (x *RegisterHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterHost.ProtoReflect.Descriptor instead.
 func (*RegisterHost) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RegisterHost) GetHost() *v1.Host {
@@ -6512,7 +6909,7 @@ type ChangeHosts struct {
 
 func (x *ChangeHosts) Reset() {
 	*x = ChangeHosts{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6524,7 +6921,7 @@ func (x *ChangeHosts) String() string {
 func (*ChangeHosts) ProtoMessage() {}
 
 func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[65]
+	mi := &file_muster_log_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6537,7 +6934,7 @@ func (x *ChangeHosts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeHosts.ProtoReflect.Descriptor instead.
 func (*ChangeHosts) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ChangeHosts) GetRequest() *v1.ChangeHostsRequest {
@@ -6595,7 +6992,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6607,7 +7004,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[66]
+	mi := &file_muster_log_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6620,7 +7017,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Entry) GetKey() string {
@@ -7148,7 +7545,7 @@ type RequestRecord struct {
 
 func (x *RequestRecord) Reset() {
 	*x = RequestRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7160,7 +7557,7 @@ func (x *RequestRecord) String() string {
 func (*RequestRecord) ProtoMessage() {}
 
 func (x *RequestRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[67]
+	mi := &file_muster_log_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7173,7 +7570,7 @@ func (x *RequestRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestRecord.ProtoReflect.Descriptor instead.
 func (*RequestRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RequestRecord) GetRequestId() string {
@@ -7234,7 +7631,7 @@ type BlobRecord struct {
 
 func (x *BlobRecord) Reset() {
 	*x = BlobRecord{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+	mi := &file_muster_log_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7246,7 +7643,7 @@ func (x *BlobRecord) String() string {
 func (*BlobRecord) ProtoMessage() {}
 
 func (x *BlobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[68]
+	mi := &file_muster_log_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7259,7 +7656,7 @@ func (x *BlobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlobRecord.ProtoReflect.Descriptor instead.
 func (*BlobRecord) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *BlobRecord) GetSha256() string {
@@ -7324,7 +7721,7 @@ type FormerLease struct {
 
 func (x *FormerLease) Reset() {
 	*x = FormerLease{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[69]
+	mi := &file_muster_log_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7336,7 +7733,7 @@ func (x *FormerLease) String() string {
 func (*FormerLease) ProtoMessage() {}
 
 func (x *FormerLease) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[69]
+	mi := &file_muster_log_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7349,7 +7746,7 @@ func (x *FormerLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerLease.ProtoReflect.Descriptor instead.
 func (*FormerLease) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FormerLease) GetDeadlineMs() uint64 {
@@ -7407,7 +7804,7 @@ type Cluster struct {
 
 func (x *Cluster) Reset() {
 	*x = Cluster{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[70]
+	mi := &file_muster_log_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7419,7 +7816,7 @@ func (x *Cluster) String() string {
 func (*Cluster) ProtoMessage() {}
 
 func (x *Cluster) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[70]
+	mi := &file_muster_log_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7432,7 +7829,7 @@ func (x *Cluster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cluster.ProtoReflect.Descriptor instead.
 func (*Cluster) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Cluster) GetClusterId() string {
@@ -7574,7 +7971,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+	mi := &file_muster_log_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7586,7 +7983,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[71]
+	mi := &file_muster_log_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7599,7 +7996,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Record) GetItem() isRecord_Item {
@@ -7837,7 +8234,7 @@ type Ledger struct {
 
 func (x *Ledger) Reset() {
 	*x = Ledger{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[72]
+	mi := &file_muster_log_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7849,7 +8246,7 @@ func (x *Ledger) String() string {
 func (*Ledger) ProtoMessage() {}
 
 func (x *Ledger) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[72]
+	mi := &file_muster_log_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7862,7 +8259,7 @@ func (x *Ledger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ledger.ProtoReflect.Descriptor instead.
 func (*Ledger) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Ledger) GetJobId() uint32 {
@@ -7901,7 +8298,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[73]
+	mi := &file_muster_log_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7913,7 +8310,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[73]
+	mi := &file_muster_log_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7926,7 +8323,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Tombstone) GetKind() string {
@@ -7967,7 +8364,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[74]
+	mi := &file_muster_log_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7979,7 +8376,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[74]
+	mi := &file_muster_log_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7992,7 +8389,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -8034,7 +8431,7 @@ type SnapshotTrailer struct {
 
 func (x *SnapshotTrailer) Reset() {
 	*x = SnapshotTrailer{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[75]
+	mi := &file_muster_log_v1_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8046,7 +8443,7 @@ func (x *SnapshotTrailer) String() string {
 func (*SnapshotTrailer) ProtoMessage() {}
 
 func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[75]
+	mi := &file_muster_log_v1_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8059,7 +8456,7 @@ func (x *SnapshotTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTrailer.ProtoReflect.Descriptor instead.
 func (*SnapshotTrailer) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SnapshotTrailer) GetRecords() uint64 {
@@ -8084,7 +8481,7 @@ type ReviewRun struct {
 
 func (x *ReviewRun) Reset() {
 	*x = ReviewRun{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[76]
+	mi := &file_muster_log_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8096,7 +8493,7 @@ func (x *ReviewRun) String() string {
 func (*ReviewRun) ProtoMessage() {}
 
 func (x *ReviewRun) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[76]
+	mi := &file_muster_log_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8109,7 +8506,7 @@ func (x *ReviewRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRun.ProtoReflect.Descriptor instead.
 func (*ReviewRun) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ReviewRun) GetJobId() uint32 {
@@ -8146,7 +8543,7 @@ type AdviseSaves struct {
 
 func (x *AdviseSaves) Reset() {
 	*x = AdviseSaves{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[77]
+	mi := &file_muster_log_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8158,7 +8555,7 @@ func (x *AdviseSaves) String() string {
 func (*AdviseSaves) ProtoMessage() {}
 
 func (x *AdviseSaves) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[77]
+	mi := &file_muster_log_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8171,7 +8568,7 @@ func (x *AdviseSaves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdviseSaves.ProtoReflect.Descriptor instead.
 func (*AdviseSaves) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *AdviseSaves) GetJobId() uint32 {
@@ -8203,7 +8600,7 @@ type ReviewAttempt struct {
 
 func (x *ReviewAttempt) Reset() {
 	*x = ReviewAttempt{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[78]
+	mi := &file_muster_log_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8215,7 +8612,7 @@ func (x *ReviewAttempt) String() string {
 func (*ReviewAttempt) ProtoMessage() {}
 
 func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[78]
+	mi := &file_muster_log_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8228,7 +8625,7 @@ func (x *ReviewAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewAttempt.ProtoReflect.Descriptor instead.
 func (*ReviewAttempt) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ReviewAttempt) GetJobId() uint32 {
@@ -8269,7 +8666,7 @@ type Readiness struct {
 
 func (x *Readiness) Reset() {
 	*x = Readiness{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[79]
+	mi := &file_muster_log_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8281,7 +8678,7 @@ func (x *Readiness) String() string {
 func (*Readiness) ProtoMessage() {}
 
 func (x *Readiness) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[79]
+	mi := &file_muster_log_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8294,7 +8691,7 @@ func (x *Readiness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Readiness.ProtoReflect.Descriptor instead.
 func (*Readiness) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Readiness) GetStepId() uint32 {
@@ -8338,7 +8735,7 @@ type ReviewRoles struct {
 
 func (x *ReviewRoles) Reset() {
 	*x = ReviewRoles{}
-	mi := &file_muster_log_v1_log_proto_msgTypes[80]
+	mi := &file_muster_log_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8350,7 +8747,7 @@ func (x *ReviewRoles) String() string {
 func (*ReviewRoles) ProtoMessage() {}
 
 func (x *ReviewRoles) ProtoReflect() protoreflect.Message {
-	mi := &file_muster_log_v1_log_proto_msgTypes[80]
+	mi := &file_muster_log_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8363,7 +8760,7 @@ func (x *ReviewRoles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRoles.ProtoReflect.Descriptor instead.
 func (*ReviewRoles) Descriptor() ([]byte, []int) {
-	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_muster_log_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReviewRoles) GetJobId() uint32 {
@@ -8386,7 +8783,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x17muster/log/v1/log.proto\x12\rmuster.log.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bmuster/api/v1/account.proto\x1a\x19muster/api/v1/audit.proto\x1a\x1fmuster/api/v1/certificate.proto\x1a\x1emuster/api/v1/checkpoint.proto\x1a\x1bmuster/api/v1/cluster.proto\x1a\x1amuster/api/v1/common.proto\x1a!muster/api/v1/configuration.proto\x1a\x18muster/api/v1/exit.proto\x1a\x18muster/api/v1/host.proto\x1a\x1cmuster/api/v1/identity.proto\x1a\x1cmuster/api/v1/incident.proto\x1a\x17muster/api/v1/job.proto\x1a\x1emuster/api/v1/node_admin.proto\x1a\x1amuster/api/v1/policy.proto\x1a\x18muster/api/v1/pool.proto\x1a\x1amuster/api/v1/repair.proto\x1a\x1fmuster/api/v1/reservation.proto\x1a\x1bmuster/api/v1/webhook.proto\x1a\x1bmuster/log/v1/archive.proto\x1a\x19muster/log/v1/audit.proto\x1a\x1amuster/log/v1/backup.proto\x1a\x1fmuster/log/v1/certificate.proto\x1a\x1fmuster/log/v1/idempotency.proto\x1a\x18muster/log/v1/mail.proto\x1a\x18muster/log/v1/pool.proto\x1a#muster/log/v1/recovery_totals.proto\x1a\x1bmuster/log/v1/restore.proto\x1a\x19muster/log/v1/token.proto\x1a\x1bmuster/log/v1/webhook.proto\";\n" +
 	"\x05Batch\x122\n" +
-	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xdc!\n" +
+	"\bcommands\x18\x01 \x03(\v2\x16.muster.log.v1.CommandR\bcommands\"\xa1\"\n" +
 	"\aCommand\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12;\n" +
 	"\vproposed_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
@@ -8468,8 +8865,42 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"review_run\x18\xf4\x03 \x01(\v2\x18.muster.log.v1.ReviewRunH\x00R\treviewRun\x12X\n" +
 	"\x14resolve_dependencies\x18\x8e\a \x01(\v2\".muster.log.v1.ResolveDependenciesH\x00R\x13resolveDependencies\x12@\n" +
 	"\freview_roles\x18\xbc\x05 \x01(\v2\x1a.muster.log.v1.ReviewRolesH\x00R\vreviewRoles\x12@\n" +
-	"\fadvise_saves\x18\xf8\x05 \x01(\v2\x1a.muster.log.v1.AdviseSavesH\x00R\vadviseSavesB\x04\n" +
-	"\x02op\"\xad\x01\n" +
+	"\fadvise_saves\x18\xf8\x05 \x01(\v2\x1a.muster.log.v1.AdviseSavesH\x00R\vadviseSaves\x12C\n" +
+	"\rjudge_attempt\x18\x82\x06 \x01(\v2\x1b.muster.log.v1.JudgeAttemptH\x00R\fjudgeAttemptB\x04\n" +
+	"\x02op\"\xbb\x04\n" +
+	"\fJudgeAttempt\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\x123\n" +
+	"\brevision\x18\x03 \x01(\v2\x17.muster.api.v1.RevisionR\brevision\x12@\n" +
+	"\x0fledger_revision\x18\x04 \x01(\v2\x17.muster.api.v1.RevisionR\x0eledgerRevision\x120\n" +
+	"\averdict\x18\x05 \x01(\v2\x16.muster.api.v1.VerdictR\averdict\x120\n" +
+	"\afinding\x18\x06 \x01(\v2\x16.muster.api.v1.FindingR\afinding\x127\n" +
+	"\awarning\x18\a \x01(\v2\x1d.muster.api.v1.AttemptWarningR\awarning\x12*\n" +
+	"\x03end\x18\b \x01(\v2\x18.muster.log.v1.JudgedEndR\x03end\x12\x1f\n" +
+	"\vstale_paths\x18\t \x03(\tR\n" +
+	"stalePaths\x12%\n" +
+	"\x0ediverged_paths\x18\n" +
+	" \x03(\tR\rdivergedPaths\x12A\n" +
+	"\vdivergences\x18\v \x03(\v2\x1f.muster.log.v1.JudgedDivergenceR\vdivergences\x12/\n" +
+	"\x05steps\x18\f \x03(\v2\x19.muster.log.v1.JudgedStepR\x05steps\"\xf2\x01\n" +
+	"\tJudgedEnd\x125\n" +
+	"\afailure\x18\x01 \x01(\x0e2\x1b.muster.api.v1.FailureClassR\afailure\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1b\n" +
+	"\texit_code\x18\x03 \x01(\rR\bexitCode\x12\x1f\n" +
+	"\vexit_signal\x18\x04 \x01(\rR\n" +
+	"exitSignal\x12\x1d\n" +
+	"\n" +
+	"is_restart\x18\x05 \x01(\bR\tisRestart\x127\n" +
+	"\n" +
+	"bad_output\x18\x06 \x01(\v2\x18.muster.api.v1.BadOutputR\tbadOutput\"a\n" +
+	"\x10JudgedDivergence\x127\n" +
+	"\n" +
+	"bad_output\x18\x01 \x01(\v2\x18.muster.api.v1.BadOutputR\tbadOutput\x12\x14\n" +
+	"\x05paths\x18\x02 \x03(\tR\x05paths\":\n" +
+	"\n" +
+	"JudgedStep\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1c\n" +
+	"\tdirectory\x18\x02 \x01(\x06R\tdirectory\"\xad\x01\n" +
 	"\x0eObserveAttempt\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\rR\x05jobId\x12*\n" +
 	"\x05fence\x18\x02 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x128\n" +
@@ -8662,8 +9093,7 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"\x05fence\x18\x03 \x01(\v2\x14.muster.api.v1.FenceR\x05fence\x12.\n" +
 	"\x05state\x18\x04 \x01(\x0e2\x18.muster.api.v1.StepStateR\x05state\x12\x1a\n" +
 	"\bsentence\x18\x05 \x01(\tR\bsentence\x12\"\n" +
-	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\xdf\n" +
-	"\n" +
+	"\fnot_prepared\x18\xa4\x03 \x01(\bR\vnotPrepared\"\xd1\v\n" +
 	"\n" +
 	"TaskReport\x12\x1d\n" +
 	"\n" +
@@ -8696,7 +9126,10 @@ const file_muster_log_v1_log_proto_rawDesc = "" +
 	"lastLosses\x120\n" +
 	"\x12evaluated_replaced\x18\xa5\x03 \x01(\bH\x00R\x11evaluatedReplaced\x129\n" +
 	"\treadiness\x18\xbc\x05 \x01(\v2\x18.muster.log.v1.ReadinessH\x00R\treadiness\x120\n" +
-	"\x06warmth\x18\xc6\x05 \x01(\v2\x15.muster.api.v1.WarmthH\x00R\x06warmthB\a\n" +
+	"\x06warmth\x18\xc6\x05 \x01(\v2\x15.muster.api.v1.WarmthH\x00R\x06warmth\x12L\n" +
+	"\x10training_process\x18\xd0\x05 \x01(\v2\x1e.muster.api.v1.TrainingProcessH\x00R\x0ftrainingProcess\x12\"\n" +
+	"\vhides_exits\x18\xd1\x05 \x01(\bH\x00R\n" +
+	"hidesExitsB\a\n" +
 	"\x05event\"y\n" +
 	"\x0eCheckpointSeen\x129\n" +
 	"\n" +
@@ -9064,466 +9497,485 @@ func file_muster_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_muster_log_v1_log_proto_rawDescData
 }
 
-var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
+var file_muster_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 85)
 var file_muster_log_v1_log_proto_goTypes = []any{
 	(*Batch)(nil),                       // 0: muster.log.v1.Batch
 	(*Command)(nil),                     // 1: muster.log.v1.Command
-	(*ObserveAttempt)(nil),              // 2: muster.log.v1.ObserveAttempt
-	(*ReplaceNodes)(nil),                // 3: muster.log.v1.ReplaceNodes
-	(*ChangeSpares)(nil),                // 4: muster.log.v1.ChangeSpares
-	(*Result)(nil),                      // 5: muster.log.v1.Result
-	(*Remainder)(nil),                   // 6: muster.log.v1.Remainder
-	(*Bookmark)(nil),                    // 7: muster.log.v1.Bookmark
-	(*ResolveDependencies)(nil),         // 8: muster.log.v1.ResolveDependencies
-	(*DependencyReview)(nil),            // 9: muster.log.v1.DependencyReview
-	(*Bootstrap)(nil),                   // 10: muster.log.v1.Bootstrap
-	(*TermStart)(nil),                   // 11: muster.log.v1.TermStart
-	(*Position)(nil),                    // 12: muster.log.v1.Position
-	(*Rollback)(nil),                    // 13: muster.log.v1.Rollback
-	(*SubmitJobs)(nil),                  // 14: muster.log.v1.SubmitJobs
-	(*BlobContent)(nil),                 // 15: muster.log.v1.BlobContent
-	(*CancelJobs)(nil),                  // 16: muster.log.v1.CancelJobs
-	(*UpdateJobs)(nil),                  // 17: muster.log.v1.UpdateJobs
-	(*Place)(nil),                       // 18: muster.log.v1.Place
-	(*PackedPorts)(nil),                 // 19: muster.log.v1.PackedPorts
-	(*StartAttempt)(nil),                // 20: muster.log.v1.StartAttempt
-	(*ResumeCheck)(nil),                 // 21: muster.log.v1.ResumeCheck
-	(*EndAttempt)(nil),                  // 22: muster.log.v1.EndAttempt
-	(*CreateStep)(nil),                  // 23: muster.log.v1.CreateStep
-	(*StartStep)(nil),                   // 24: muster.log.v1.StartStep
-	(*EndStep)(nil),                     // 25: muster.log.v1.EndStep
-	(*TaskReport)(nil),                  // 26: muster.log.v1.TaskReport
-	(*CheckpointSeen)(nil),              // 27: muster.log.v1.CheckpointSeen
-	(*Hung)(nil),                        // 28: muster.log.v1.Hung
-	(*Progressed)(nil),                  // 29: muster.log.v1.Progressed
-	(*StepEnded)(nil),                   // 30: muster.log.v1.StepEnded
-	(*AttemptReaped)(nil),               // 31: muster.log.v1.AttemptReaped
-	(*HangInspected)(nil),               // 32: muster.log.v1.HangInspected
-	(*ReviewRepair)(nil),                // 33: muster.log.v1.ReviewRepair
-	(*PrepareFailed)(nil),               // 34: muster.log.v1.PrepareFailed
-	(*ReportTasks)(nil),                 // 35: muster.log.v1.ReportTasks
-	(*ReportHealth)(nil),                // 36: muster.log.v1.ReportHealth
-	(*JoinNode)(nil),                    // 37: muster.log.v1.JoinNode
-	(*LoseNode)(nil),                    // 38: muster.log.v1.LoseNode
-	(*FenceNode)(nil),                   // 39: muster.log.v1.FenceNode
-	(*SuspectNode)(nil),                 // 40: muster.log.v1.SuspectNode
-	(*AssignWitnesses)(nil),             // 41: muster.log.v1.AssignWitnesses
-	(*WitnessChange)(nil),               // 42: muster.log.v1.WitnessChange
-	(*Outage)(nil),                      // 43: muster.log.v1.Outage
-	(*CommitCheckpoint)(nil),            // 44: muster.log.v1.CommitCheckpoint
-	(*UpdateCheckpoint)(nil),            // 45: muster.log.v1.UpdateCheckpoint
-	(*ReleaseNodes)(nil),                // 46: muster.log.v1.ReleaseNodes
-	(*NoticeAttempt)(nil),               // 47: muster.log.v1.NoticeAttempt
-	(*UpdateNodes)(nil),                 // 48: muster.log.v1.UpdateNodes
-	(*AdministerNodes)(nil),             // 49: muster.log.v1.AdministerNodes
-	(*Configure)(nil),                   // 50: muster.log.v1.Configure
-	(*PutBlob)(nil),                     // 51: muster.log.v1.PutBlob
-	(*AnnounceMember)(nil),              // 52: muster.log.v1.AnnounceMember
-	(*RaiseLevel)(nil),                  // 53: muster.log.v1.RaiseLevel
-	(*Tick)(nil),                        // 54: muster.log.v1.Tick
-	(*ExplainJobs)(nil),                 // 55: muster.log.v1.ExplainJobs
-	(*StepProgress)(nil),                // 56: muster.log.v1.StepProgress
-	(*JobReason)(nil),                   // 57: muster.log.v1.JobReason
-	(*Prune)(nil),                       // 58: muster.log.v1.Prune
-	(*ChangeAccounts)(nil),              // 59: muster.log.v1.ChangeAccounts
-	(*ChangeReservation)(nil),           // 60: muster.log.v1.ChangeReservation
-	(*UserGroups)(nil),                  // 61: muster.log.v1.UserGroups
-	(*PublishOutputs)(nil),              // 62: muster.log.v1.PublishOutputs
-	(*ChangeJoinToken)(nil),             // 63: muster.log.v1.ChangeJoinToken
-	(*RegisterHost)(nil),                // 64: muster.log.v1.RegisterHost
-	(*ChangeHosts)(nil),                 // 65: muster.log.v1.ChangeHosts
-	(*Entry)(nil),                       // 66: muster.log.v1.Entry
-	(*RequestRecord)(nil),               // 67: muster.log.v1.RequestRecord
-	(*BlobRecord)(nil),                  // 68: muster.log.v1.BlobRecord
-	(*FormerLease)(nil),                 // 69: muster.log.v1.FormerLease
-	(*Cluster)(nil),                     // 70: muster.log.v1.Cluster
-	(*Record)(nil),                      // 71: muster.log.v1.Record
-	(*Ledger)(nil),                      // 72: muster.log.v1.Ledger
-	(*Tombstone)(nil),                   // 73: muster.log.v1.Tombstone
-	(*SnapshotHeader)(nil),              // 74: muster.log.v1.SnapshotHeader
-	(*SnapshotTrailer)(nil),             // 75: muster.log.v1.SnapshotTrailer
-	(*ReviewRun)(nil),                   // 76: muster.log.v1.ReviewRun
-	(*AdviseSaves)(nil),                 // 77: muster.log.v1.AdviseSaves
-	(*ReviewAttempt)(nil),               // 78: muster.log.v1.ReviewAttempt
-	(*Readiness)(nil),                   // 79: muster.log.v1.Readiness
-	(*ReviewRoles)(nil),                 // 80: muster.log.v1.ReviewRoles
-	(*timestamppb.Timestamp)(nil),       // 81: google.protobuf.Timestamp
-	(*v1.Principal)(nil),                // 82: muster.api.v1.Principal
-	(*ArchiveLookup)(nil),               // 83: muster.log.v1.ArchiveLookup
-	(*SettleRestore)(nil),               // 84: muster.log.v1.SettleRestore
-	(*ChangeBackups)(nil),               // 85: muster.log.v1.ChangeBackups
-	(*ChangeTokens)(nil),                // 86: muster.log.v1.ChangeTokens
-	(*ChangeCertificates)(nil),          // 87: muster.log.v1.ChangeCertificates
-	(*OpenBatch)(nil),                   // 88: muster.log.v1.OpenBatch
-	(*ReleaseBatch)(nil),                // 89: muster.log.v1.ReleaseBatch
-	(*RecallJobs)(nil),                  // 90: muster.log.v1.RecallJobs
-	(*ChangeWebhook)(nil),               // 91: muster.log.v1.ChangeWebhook
-	(*AcknowledgeWebhook)(nil),          // 92: muster.log.v1.AcknowledgeWebhook
-	(*AnnounceAttention)(nil),           // 93: muster.log.v1.AnnounceAttention
-	(*RecordAudit)(nil),                 // 94: muster.log.v1.RecordAudit
-	(*ReportMail)(nil),                  // 95: muster.log.v1.ReportMail
-	(*ChangePower)(nil),                 // 96: muster.log.v1.ChangePower
-	(*v1.Fence)(nil),                    // 97: muster.api.v1.Fence
-	(*v1.Straggler)(nil),                // 98: muster.api.v1.Straggler
-	(*v1.Placement)(nil),                // 99: muster.api.v1.Placement
-	(*v1.ErrorDetail)(nil),              // 100: muster.api.v1.ErrorDetail
+	(*JudgeAttempt)(nil),                // 2: muster.log.v1.JudgeAttempt
+	(*JudgedEnd)(nil),                   // 3: muster.log.v1.JudgedEnd
+	(*JudgedDivergence)(nil),            // 4: muster.log.v1.JudgedDivergence
+	(*JudgedStep)(nil),                  // 5: muster.log.v1.JudgedStep
+	(*ObserveAttempt)(nil),              // 6: muster.log.v1.ObserveAttempt
+	(*ReplaceNodes)(nil),                // 7: muster.log.v1.ReplaceNodes
+	(*ChangeSpares)(nil),                // 8: muster.log.v1.ChangeSpares
+	(*Result)(nil),                      // 9: muster.log.v1.Result
+	(*Remainder)(nil),                   // 10: muster.log.v1.Remainder
+	(*Bookmark)(nil),                    // 11: muster.log.v1.Bookmark
+	(*ResolveDependencies)(nil),         // 12: muster.log.v1.ResolveDependencies
+	(*DependencyReview)(nil),            // 13: muster.log.v1.DependencyReview
+	(*Bootstrap)(nil),                   // 14: muster.log.v1.Bootstrap
+	(*TermStart)(nil),                   // 15: muster.log.v1.TermStart
+	(*Position)(nil),                    // 16: muster.log.v1.Position
+	(*Rollback)(nil),                    // 17: muster.log.v1.Rollback
+	(*SubmitJobs)(nil),                  // 18: muster.log.v1.SubmitJobs
+	(*BlobContent)(nil),                 // 19: muster.log.v1.BlobContent
+	(*CancelJobs)(nil),                  // 20: muster.log.v1.CancelJobs
+	(*UpdateJobs)(nil),                  // 21: muster.log.v1.UpdateJobs
+	(*Place)(nil),                       // 22: muster.log.v1.Place
+	(*PackedPorts)(nil),                 // 23: muster.log.v1.PackedPorts
+	(*StartAttempt)(nil),                // 24: muster.log.v1.StartAttempt
+	(*ResumeCheck)(nil),                 // 25: muster.log.v1.ResumeCheck
+	(*EndAttempt)(nil),                  // 26: muster.log.v1.EndAttempt
+	(*CreateStep)(nil),                  // 27: muster.log.v1.CreateStep
+	(*StartStep)(nil),                   // 28: muster.log.v1.StartStep
+	(*EndStep)(nil),                     // 29: muster.log.v1.EndStep
+	(*TaskReport)(nil),                  // 30: muster.log.v1.TaskReport
+	(*CheckpointSeen)(nil),              // 31: muster.log.v1.CheckpointSeen
+	(*Hung)(nil),                        // 32: muster.log.v1.Hung
+	(*Progressed)(nil),                  // 33: muster.log.v1.Progressed
+	(*StepEnded)(nil),                   // 34: muster.log.v1.StepEnded
+	(*AttemptReaped)(nil),               // 35: muster.log.v1.AttemptReaped
+	(*HangInspected)(nil),               // 36: muster.log.v1.HangInspected
+	(*ReviewRepair)(nil),                // 37: muster.log.v1.ReviewRepair
+	(*PrepareFailed)(nil),               // 38: muster.log.v1.PrepareFailed
+	(*ReportTasks)(nil),                 // 39: muster.log.v1.ReportTasks
+	(*ReportHealth)(nil),                // 40: muster.log.v1.ReportHealth
+	(*JoinNode)(nil),                    // 41: muster.log.v1.JoinNode
+	(*LoseNode)(nil),                    // 42: muster.log.v1.LoseNode
+	(*FenceNode)(nil),                   // 43: muster.log.v1.FenceNode
+	(*SuspectNode)(nil),                 // 44: muster.log.v1.SuspectNode
+	(*AssignWitnesses)(nil),             // 45: muster.log.v1.AssignWitnesses
+	(*WitnessChange)(nil),               // 46: muster.log.v1.WitnessChange
+	(*Outage)(nil),                      // 47: muster.log.v1.Outage
+	(*CommitCheckpoint)(nil),            // 48: muster.log.v1.CommitCheckpoint
+	(*UpdateCheckpoint)(nil),            // 49: muster.log.v1.UpdateCheckpoint
+	(*ReleaseNodes)(nil),                // 50: muster.log.v1.ReleaseNodes
+	(*NoticeAttempt)(nil),               // 51: muster.log.v1.NoticeAttempt
+	(*UpdateNodes)(nil),                 // 52: muster.log.v1.UpdateNodes
+	(*AdministerNodes)(nil),             // 53: muster.log.v1.AdministerNodes
+	(*Configure)(nil),                   // 54: muster.log.v1.Configure
+	(*PutBlob)(nil),                     // 55: muster.log.v1.PutBlob
+	(*AnnounceMember)(nil),              // 56: muster.log.v1.AnnounceMember
+	(*RaiseLevel)(nil),                  // 57: muster.log.v1.RaiseLevel
+	(*Tick)(nil),                        // 58: muster.log.v1.Tick
+	(*ExplainJobs)(nil),                 // 59: muster.log.v1.ExplainJobs
+	(*StepProgress)(nil),                // 60: muster.log.v1.StepProgress
+	(*JobReason)(nil),                   // 61: muster.log.v1.JobReason
+	(*Prune)(nil),                       // 62: muster.log.v1.Prune
+	(*ChangeAccounts)(nil),              // 63: muster.log.v1.ChangeAccounts
+	(*ChangeReservation)(nil),           // 64: muster.log.v1.ChangeReservation
+	(*UserGroups)(nil),                  // 65: muster.log.v1.UserGroups
+	(*PublishOutputs)(nil),              // 66: muster.log.v1.PublishOutputs
+	(*ChangeJoinToken)(nil),             // 67: muster.log.v1.ChangeJoinToken
+	(*RegisterHost)(nil),                // 68: muster.log.v1.RegisterHost
+	(*ChangeHosts)(nil),                 // 69: muster.log.v1.ChangeHosts
+	(*Entry)(nil),                       // 70: muster.log.v1.Entry
+	(*RequestRecord)(nil),               // 71: muster.log.v1.RequestRecord
+	(*BlobRecord)(nil),                  // 72: muster.log.v1.BlobRecord
+	(*FormerLease)(nil),                 // 73: muster.log.v1.FormerLease
+	(*Cluster)(nil),                     // 74: muster.log.v1.Cluster
+	(*Record)(nil),                      // 75: muster.log.v1.Record
+	(*Ledger)(nil),                      // 76: muster.log.v1.Ledger
+	(*Tombstone)(nil),                   // 77: muster.log.v1.Tombstone
+	(*SnapshotHeader)(nil),              // 78: muster.log.v1.SnapshotHeader
+	(*SnapshotTrailer)(nil),             // 79: muster.log.v1.SnapshotTrailer
+	(*ReviewRun)(nil),                   // 80: muster.log.v1.ReviewRun
+	(*AdviseSaves)(nil),                 // 81: muster.log.v1.AdviseSaves
+	(*ReviewAttempt)(nil),               // 82: muster.log.v1.ReviewAttempt
+	(*Readiness)(nil),                   // 83: muster.log.v1.Readiness
+	(*ReviewRoles)(nil),                 // 84: muster.log.v1.ReviewRoles
+	(*timestamppb.Timestamp)(nil),       // 85: google.protobuf.Timestamp
+	(*v1.Principal)(nil),                // 86: muster.api.v1.Principal
+	(*ArchiveLookup)(nil),               // 87: muster.log.v1.ArchiveLookup
+	(*SettleRestore)(nil),               // 88: muster.log.v1.SettleRestore
+	(*ChangeBackups)(nil),               // 89: muster.log.v1.ChangeBackups
+	(*ChangeTokens)(nil),                // 90: muster.log.v1.ChangeTokens
+	(*ChangeCertificates)(nil),          // 91: muster.log.v1.ChangeCertificates
+	(*OpenBatch)(nil),                   // 92: muster.log.v1.OpenBatch
+	(*ReleaseBatch)(nil),                // 93: muster.log.v1.ReleaseBatch
+	(*RecallJobs)(nil),                  // 94: muster.log.v1.RecallJobs
+	(*ChangeWebhook)(nil),               // 95: muster.log.v1.ChangeWebhook
+	(*AcknowledgeWebhook)(nil),          // 96: muster.log.v1.AcknowledgeWebhook
+	(*AnnounceAttention)(nil),           // 97: muster.log.v1.AnnounceAttention
+	(*RecordAudit)(nil),                 // 98: muster.log.v1.RecordAudit
+	(*ReportMail)(nil),                  // 99: muster.log.v1.ReportMail
+	(*ChangePower)(nil),                 // 100: muster.log.v1.ChangePower
 	(*v1.Revision)(nil),                 // 101: muster.api.v1.Revision
-	(*v1.SubmitResult)(nil),             // 102: muster.api.v1.SubmitResult
-	(*v1.ArrayElements)(nil),            // 103: muster.api.v1.ArrayElements
-	(*v1.Configuration)(nil),            // 104: muster.api.v1.Configuration
-	(*Restore)(nil),                     // 105: muster.log.v1.Restore
-	(*v1.JobSpec)(nil),                  // 106: muster.api.v1.JobSpec
-	(*v1.TraceContext)(nil),             // 107: muster.api.v1.TraceContext
-	(*SubmissionKey)(nil),               // 108: muster.log.v1.SubmissionKey
-	(*v1.UpdateJobRequest)(nil),         // 109: muster.api.v1.UpdateJobRequest
-	(*v1.PreparedNode)(nil),             // 110: muster.api.v1.PreparedNode
-	(*v1.JobStorage)(nil),               // 111: muster.api.v1.JobStorage
-	(*v1.ResumePoint)(nil),              // 112: muster.api.v1.ResumePoint
-	(v1.FailureClass)(0),                // 113: muster.api.v1.FailureClass
-	(*v1.StepSpec)(nil),                 // 114: muster.api.v1.StepSpec
-	(v1.StepState)(0),                   // 115: muster.api.v1.StepState
-	(*v1.PinnedImage)(nil),              // 116: muster.api.v1.PinnedImage
-	(*v1.InfrastructureFault)(nil),      // 117: muster.api.v1.InfrastructureFault
-	(*v1.BadOutput)(nil),                // 118: muster.api.v1.BadOutput
-	(*v1.PairAnswer)(nil),               // 119: muster.api.v1.PairAnswer
-	(*v1.AttemptWarning)(nil),           // 120: muster.api.v1.AttemptWarning
-	(*v1.Finding)(nil),                  // 121: muster.api.v1.Finding
-	(*v1.TrainingEnd)(nil),              // 122: muster.api.v1.TrainingEnd
-	(*v1.LossRange)(nil),                // 123: muster.api.v1.LossRange
-	(*v1.Warmth)(nil),                   // 124: muster.api.v1.Warmth
-	(*v1.Checkpoint)(nil),               // 125: muster.api.v1.Checkpoint
-	(*v1.FiniteLoss)(nil),               // 126: muster.api.v1.FiniteLoss
-	(*v1.TaskExit)(nil),                 // 127: muster.api.v1.TaskExit
-	(*v1.StepUsage)(nil),                // 128: muster.api.v1.StepUsage
-	(*v1.FailedTask)(nil),               // 129: muster.api.v1.FailedTask
-	(*v1.StorageFault)(nil),             // 130: muster.api.v1.StorageFault
-	(*v1.ProgramError)(nil),             // 131: muster.api.v1.ProgramError
-	(v1.NoticeSight)(0),                 // 132: muster.api.v1.NoticeSight
-	(*v1.GpuUsage)(nil),                 // 133: muster.api.v1.GpuUsage
-	(*v1.RankProgress)(nil),             // 134: muster.api.v1.RankProgress
-	(*v1.Stack)(nil),                    // 135: muster.api.v1.Stack
-	(*v1.CollectiveLag)(nil),            // 136: muster.api.v1.CollectiveLag
-	(*v1.WorkSigns)(nil),                // 137: muster.api.v1.WorkSigns
-	(*v1.RepairResult)(nil),             // 138: muster.api.v1.RepairResult
-	(*v1.Instance)(nil),                 // 139: muster.api.v1.Instance
-	(*v1.Condition)(nil),                // 140: muster.api.v1.Condition
-	(*v1.NodeSpec)(nil),                 // 141: muster.api.v1.NodeSpec
-	(*v1.WitnessSet)(nil),               // 142: muster.api.v1.WitnessSet
-	(*v1.UpdateCheckpointRequest)(nil),  // 143: muster.api.v1.UpdateCheckpointRequest
-	(v1.NoticeCause)(0),                 // 144: muster.api.v1.NoticeCause
-	(*v1.UpdateNodesRequest)(nil),       // 145: muster.api.v1.UpdateNodesRequest
-	(*v1.RemoveNodesRequest)(nil),       // 146: muster.api.v1.RemoveNodesRequest
-	(*v1.RebootNodesRequest)(nil),       // 147: muster.api.v1.RebootNodesRequest
-	(*v1.CancelRebootRequest)(nil),      // 148: muster.api.v1.CancelRebootRequest
-	(*v1.AcceptHardwareRequest)(nil),    // 149: muster.api.v1.AcceptHardwareRequest
-	(*v1.RecordRepairRequest)(nil),      // 150: muster.api.v1.RecordRepairRequest
-	(*v1.ChangeAccountsRequest)(nil),    // 151: muster.api.v1.ChangeAccountsRequest
-	(*v1.FollowedFile)(nil),             // 152: muster.api.v1.FollowedFile
-	(*v1.PutBlobRequest)(nil),           // 153: muster.api.v1.PutBlobRequest
-	(*v1.Member)(nil),                   // 154: muster.api.v1.Member
-	(v1.WaitReason)(0),                  // 155: muster.api.v1.WaitReason
-	(*v1.Obstacle)(nil),                 // 156: muster.api.v1.Obstacle
-	(*v1.ChangeReservationRequest)(nil), // 157: muster.api.v1.ChangeReservationRequest
-	(*v1.CreateJoinTokenRequest)(nil),   // 158: muster.api.v1.CreateJoinTokenRequest
-	(*v1.Host)(nil),                     // 159: muster.api.v1.Host
-	(*v1.ChangeHostsRequest)(nil),       // 160: muster.api.v1.ChangeHostsRequest
-	(*v1.Account)(nil),                  // 161: muster.api.v1.Account
-	(*v1.User)(nil),                     // 162: muster.api.v1.User
-	(*v1.Qos)(nil),                      // 163: muster.api.v1.Qos
-	(*v1.Usage)(nil),                    // 164: muster.api.v1.Usage
-	(*v1.Reservation)(nil),              // 165: muster.api.v1.Reservation
-	(*Backups)(nil),                     // 166: muster.log.v1.Backups
-	(*v1.ConfigurationHistory)(nil),     // 167: muster.api.v1.ConfigurationHistory
-	(*v1.JoinToken)(nil),                // 168: muster.api.v1.JoinToken
-	(*v1.HostPolicy)(nil),               // 169: muster.api.v1.HostPolicy
-	(*v1.ServiceToken)(nil),             // 170: muster.api.v1.ServiceToken
-	(*v1.CaRotation)(nil),               // 171: muster.api.v1.CaRotation
-	(*v1.HostCertificate)(nil),          // 172: muster.api.v1.HostCertificate
-	(*Archive)(nil),                     // 173: muster.log.v1.Archive
-	(*IdempotencyRecord)(nil),           // 174: muster.log.v1.IdempotencyRecord
-	(*WebhookRecord)(nil),               // 175: muster.log.v1.WebhookRecord
-	(*v1.WebhookEvent)(nil),             // 176: muster.api.v1.WebhookEvent
-	(*v1.AuditRecord)(nil),              // 177: muster.api.v1.AuditRecord
-	(*RecoveryTotals)(nil),              // 178: muster.log.v1.RecoveryTotals
-	(*MailQueue)(nil),                   // 179: muster.log.v1.MailQueue
-	(*Mail)(nil),                        // 180: muster.log.v1.Mail
-	(*ArrayMail)(nil),                   // 181: muster.log.v1.ArrayMail
-	(*MailTimer)(nil),                   // 182: muster.log.v1.MailTimer
-	(*v1.PoolStatus)(nil),               // 183: muster.api.v1.PoolStatus
-	(*MachineRecord)(nil),               // 184: muster.log.v1.MachineRecord
-	(*v1.ReservationUsage)(nil),         // 185: muster.api.v1.ReservationUsage
-	(*v1.Incident)(nil),                 // 186: muster.api.v1.Incident
-	(*v1.NodeEvent)(nil),                // 187: muster.api.v1.NodeEvent
-	(*v1.Job)(nil),                      // 188: muster.api.v1.Job
-	(*v1.Attempt)(nil),                  // 189: muster.api.v1.Attempt
-	(*v1.Step)(nil),                     // 190: muster.api.v1.Step
-	(*v1.Node)(nil),                     // 191: muster.api.v1.Node
-	(*v1.SaveAdvice)(nil),               // 192: muster.api.v1.SaveAdvice
+	(*v1.Verdict)(nil),                  // 102: muster.api.v1.Verdict
+	(*v1.Finding)(nil),                  // 103: muster.api.v1.Finding
+	(*v1.AttemptWarning)(nil),           // 104: muster.api.v1.AttemptWarning
+	(v1.FailureClass)(0),                // 105: muster.api.v1.FailureClass
+	(*v1.BadOutput)(nil),                // 106: muster.api.v1.BadOutput
+	(*v1.Fence)(nil),                    // 107: muster.api.v1.Fence
+	(*v1.Straggler)(nil),                // 108: muster.api.v1.Straggler
+	(*v1.Placement)(nil),                // 109: muster.api.v1.Placement
+	(*v1.ErrorDetail)(nil),              // 110: muster.api.v1.ErrorDetail
+	(*v1.SubmitResult)(nil),             // 111: muster.api.v1.SubmitResult
+	(*v1.ArrayElements)(nil),            // 112: muster.api.v1.ArrayElements
+	(*v1.Configuration)(nil),            // 113: muster.api.v1.Configuration
+	(*Restore)(nil),                     // 114: muster.log.v1.Restore
+	(*v1.JobSpec)(nil),                  // 115: muster.api.v1.JobSpec
+	(*v1.TraceContext)(nil),             // 116: muster.api.v1.TraceContext
+	(*SubmissionKey)(nil),               // 117: muster.log.v1.SubmissionKey
+	(*v1.UpdateJobRequest)(nil),         // 118: muster.api.v1.UpdateJobRequest
+	(*v1.PreparedNode)(nil),             // 119: muster.api.v1.PreparedNode
+	(*v1.JobStorage)(nil),               // 120: muster.api.v1.JobStorage
+	(*v1.ResumePoint)(nil),              // 121: muster.api.v1.ResumePoint
+	(*v1.StepSpec)(nil),                 // 122: muster.api.v1.StepSpec
+	(v1.StepState)(0),                   // 123: muster.api.v1.StepState
+	(*v1.PinnedImage)(nil),              // 124: muster.api.v1.PinnedImage
+	(*v1.InfrastructureFault)(nil),      // 125: muster.api.v1.InfrastructureFault
+	(*v1.PairAnswer)(nil),               // 126: muster.api.v1.PairAnswer
+	(*v1.TrainingEnd)(nil),              // 127: muster.api.v1.TrainingEnd
+	(*v1.LossRange)(nil),                // 128: muster.api.v1.LossRange
+	(*v1.Warmth)(nil),                   // 129: muster.api.v1.Warmth
+	(*v1.TrainingProcess)(nil),          // 130: muster.api.v1.TrainingProcess
+	(*v1.Checkpoint)(nil),               // 131: muster.api.v1.Checkpoint
+	(*v1.FiniteLoss)(nil),               // 132: muster.api.v1.FiniteLoss
+	(*v1.TaskExit)(nil),                 // 133: muster.api.v1.TaskExit
+	(*v1.StepUsage)(nil),                // 134: muster.api.v1.StepUsage
+	(*v1.FailedTask)(nil),               // 135: muster.api.v1.FailedTask
+	(*v1.StorageFault)(nil),             // 136: muster.api.v1.StorageFault
+	(*v1.ProgramError)(nil),             // 137: muster.api.v1.ProgramError
+	(v1.NoticeSight)(0),                 // 138: muster.api.v1.NoticeSight
+	(*v1.GpuUsage)(nil),                 // 139: muster.api.v1.GpuUsage
+	(*v1.RankProgress)(nil),             // 140: muster.api.v1.RankProgress
+	(*v1.Stack)(nil),                    // 141: muster.api.v1.Stack
+	(*v1.CollectiveLag)(nil),            // 142: muster.api.v1.CollectiveLag
+	(*v1.WorkSigns)(nil),                // 143: muster.api.v1.WorkSigns
+	(*v1.RepairResult)(nil),             // 144: muster.api.v1.RepairResult
+	(*v1.Instance)(nil),                 // 145: muster.api.v1.Instance
+	(*v1.Condition)(nil),                // 146: muster.api.v1.Condition
+	(*v1.NodeSpec)(nil),                 // 147: muster.api.v1.NodeSpec
+	(*v1.WitnessSet)(nil),               // 148: muster.api.v1.WitnessSet
+	(*v1.UpdateCheckpointRequest)(nil),  // 149: muster.api.v1.UpdateCheckpointRequest
+	(v1.NoticeCause)(0),                 // 150: muster.api.v1.NoticeCause
+	(*v1.UpdateNodesRequest)(nil),       // 151: muster.api.v1.UpdateNodesRequest
+	(*v1.RemoveNodesRequest)(nil),       // 152: muster.api.v1.RemoveNodesRequest
+	(*v1.RebootNodesRequest)(nil),       // 153: muster.api.v1.RebootNodesRequest
+	(*v1.CancelRebootRequest)(nil),      // 154: muster.api.v1.CancelRebootRequest
+	(*v1.AcceptHardwareRequest)(nil),    // 155: muster.api.v1.AcceptHardwareRequest
+	(*v1.RecordRepairRequest)(nil),      // 156: muster.api.v1.RecordRepairRequest
+	(*v1.ChangeAccountsRequest)(nil),    // 157: muster.api.v1.ChangeAccountsRequest
+	(*v1.FollowedFile)(nil),             // 158: muster.api.v1.FollowedFile
+	(*v1.PutBlobRequest)(nil),           // 159: muster.api.v1.PutBlobRequest
+	(*v1.Member)(nil),                   // 160: muster.api.v1.Member
+	(v1.WaitReason)(0),                  // 161: muster.api.v1.WaitReason
+	(*v1.Obstacle)(nil),                 // 162: muster.api.v1.Obstacle
+	(*v1.ChangeReservationRequest)(nil), // 163: muster.api.v1.ChangeReservationRequest
+	(*v1.CreateJoinTokenRequest)(nil),   // 164: muster.api.v1.CreateJoinTokenRequest
+	(*v1.Host)(nil),                     // 165: muster.api.v1.Host
+	(*v1.ChangeHostsRequest)(nil),       // 166: muster.api.v1.ChangeHostsRequest
+	(*v1.Account)(nil),                  // 167: muster.api.v1.Account
+	(*v1.User)(nil),                     // 168: muster.api.v1.User
+	(*v1.Qos)(nil),                      // 169: muster.api.v1.Qos
+	(*v1.Usage)(nil),                    // 170: muster.api.v1.Usage
+	(*v1.Reservation)(nil),              // 171: muster.api.v1.Reservation
+	(*Backups)(nil),                     // 172: muster.log.v1.Backups
+	(*v1.ConfigurationHistory)(nil),     // 173: muster.api.v1.ConfigurationHistory
+	(*v1.JoinToken)(nil),                // 174: muster.api.v1.JoinToken
+	(*v1.HostPolicy)(nil),               // 175: muster.api.v1.HostPolicy
+	(*v1.ServiceToken)(nil),             // 176: muster.api.v1.ServiceToken
+	(*v1.CaRotation)(nil),               // 177: muster.api.v1.CaRotation
+	(*v1.HostCertificate)(nil),          // 178: muster.api.v1.HostCertificate
+	(*Archive)(nil),                     // 179: muster.log.v1.Archive
+	(*IdempotencyRecord)(nil),           // 180: muster.log.v1.IdempotencyRecord
+	(*WebhookRecord)(nil),               // 181: muster.log.v1.WebhookRecord
+	(*v1.WebhookEvent)(nil),             // 182: muster.api.v1.WebhookEvent
+	(*v1.AuditRecord)(nil),              // 183: muster.api.v1.AuditRecord
+	(*RecoveryTotals)(nil),              // 184: muster.log.v1.RecoveryTotals
+	(*MailQueue)(nil),                   // 185: muster.log.v1.MailQueue
+	(*Mail)(nil),                        // 186: muster.log.v1.Mail
+	(*ArrayMail)(nil),                   // 187: muster.log.v1.ArrayMail
+	(*MailTimer)(nil),                   // 188: muster.log.v1.MailTimer
+	(*v1.PoolStatus)(nil),               // 189: muster.api.v1.PoolStatus
+	(*MachineRecord)(nil),               // 190: muster.log.v1.MachineRecord
+	(*v1.ReservationUsage)(nil),         // 191: muster.api.v1.ReservationUsage
+	(*v1.Incident)(nil),                 // 192: muster.api.v1.Incident
+	(*v1.NodeEvent)(nil),                // 193: muster.api.v1.NodeEvent
+	(*v1.Job)(nil),                      // 194: muster.api.v1.Job
+	(*v1.Attempt)(nil),                  // 195: muster.api.v1.Attempt
+	(*v1.Step)(nil),                     // 196: muster.api.v1.Step
+	(*v1.Node)(nil),                     // 197: muster.api.v1.Node
+	(*v1.SaveAdvice)(nil),               // 198: muster.api.v1.SaveAdvice
 }
 var file_muster_log_v1_log_proto_depIdxs = []int32{
 	1,   // 0: muster.log.v1.Batch.commands:type_name -> muster.log.v1.Command
-	81,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
-	82,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
-	83,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
-	14,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
-	16,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
-	17,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
-	18,  // 7: muster.log.v1.Command.place:type_name -> muster.log.v1.Place
-	20,  // 8: muster.log.v1.Command.start_attempt:type_name -> muster.log.v1.StartAttempt
-	22,  // 9: muster.log.v1.Command.end_attempt:type_name -> muster.log.v1.EndAttempt
-	23,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
-	24,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
-	25,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
-	35,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
-	37,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
-	38,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
-	39,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
-	48,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
-	50,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
-	51,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
-	52,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
-	53,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
-	54,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
-	55,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
-	58,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
-	10,  // 25: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
-	36,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
-	40,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
-	44,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
-	45,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
-	46,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
-	47,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
-	59,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
-	60,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
-	62,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
-	84,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
-	85,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
-	49,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
-	63,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
-	64,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
-	65,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
-	86,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
-	87,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
-	88,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
-	89,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
-	90,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
-	91,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
-	92,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
-	93,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
-	94,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
-	95,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
-	96,  // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
-	41,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
-	4,   // 53: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
-	3,   // 54: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
-	2,   // 55: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
-	61,  // 56: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
-	78,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
-	33,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
-	76,  // 59: muster.log.v1.Command.review_run:type_name -> muster.log.v1.ReviewRun
-	8,   // 60: muster.log.v1.Command.resolve_dependencies:type_name -> muster.log.v1.ResolveDependencies
-	80,  // 61: muster.log.v1.Command.review_roles:type_name -> muster.log.v1.ReviewRoles
-	77,  // 62: muster.log.v1.Command.advise_saves:type_name -> muster.log.v1.AdviseSaves
-	97,  // 63: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
-	98,  // 64: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
-	97,  // 65: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
-	99,  // 66: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
-	97,  // 67: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
-	99,  // 68: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
-	100, // 69: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
-	101, // 70: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
-	102, // 71: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
-	100, // 72: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
-	6,   // 73: muster.log.v1.Result.remainder:type_name -> muster.log.v1.Remainder
-	103, // 74: muster.log.v1.Remainder.elements:type_name -> muster.api.v1.ArrayElements
-	7,   // 75: muster.log.v1.Remainder.bookmark:type_name -> muster.log.v1.Bookmark
-	104, // 76: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
-	13,  // 77: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
-	81,  // 78: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
-	101, // 79: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
-	11,  // 80: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
-	81,  // 81: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
-	12,  // 82: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
-	12,  // 83: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
-	105, // 84: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
-	106, // 85: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
-	15,  // 86: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
-	107, // 87: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
-	108, // 88: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
-	103, // 89: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
-	7,   // 90: muster.log.v1.CancelJobs.bookmark:type_name -> muster.log.v1.Bookmark
-	109, // 91: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
-	101, // 92: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
-	7,   // 93: muster.log.v1.UpdateJobs.bookmark:type_name -> muster.log.v1.Bookmark
-	99,  // 94: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
-	99,  // 95: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
-	97,  // 96: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
-	110, // 97: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
-	21,  // 98: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
-	111, // 99: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
-	112, // 100: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
-	19,  // 101: muster.log.v1.StartAttempt.packed:type_name -> muster.log.v1.PackedPorts
-	97,  // 102: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
-	113, // 103: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
-	81,  // 104: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
-	114, // 105: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
-	15,  // 106: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
-	107, // 107: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
-	97,  // 108: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
-	110, // 109: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
-	19,  // 110: muster.log.v1.StartStep.packed:type_name -> muster.log.v1.PackedPorts
-	97,  // 111: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
-	115, // 112: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
-	97,  // 113: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
-	30,  // 114: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
-	31,  // 115: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
-	34,  // 116: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
-	27,  // 117: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
-	28,  // 118: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
-	29,  // 119: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
-	116, // 120: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
-	117, // 121: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
-	32,  // 122: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
-	118, // 123: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
-	112, // 124: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
-	119, // 125: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
-	120, // 126: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
-	121, // 127: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
-	122, // 128: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
-	123, // 129: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
-	79,  // 130: muster.log.v1.TaskReport.readiness:type_name -> muster.log.v1.Readiness
-	124, // 131: muster.log.v1.TaskReport.warmth:type_name -> muster.api.v1.Warmth
-	125, // 132: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
-	81,  // 133: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
-	126, // 134: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
-	81,  // 135: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
-	123, // 136: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
-	127, // 137: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
-	81,  // 138: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
-	128, // 139: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
-	129, // 140: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
-	130, // 141: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
-	101, // 142: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
-	131, // 143: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
-	132, // 144: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
-	133, // 145: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
-	134, // 146: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
-	81,  // 147: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
-	135, // 148: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
-	136, // 149: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
-	137, // 150: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
-	138, // 151: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
-	130, // 152: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
-	139, // 153: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
-	26,  // 154: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
-	139, // 155: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
-	140, // 156: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
-	138, // 157: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
-	141, // 158: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
-	139, // 159: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
-	42,  // 160: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
-	101, // 161: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
-	142, // 162: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
-	81,  // 163: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
-	81,  // 164: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
-	125, // 165: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
-	143, // 166: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
-	97,  // 167: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
-	144, // 168: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
-	145, // 169: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
-	146, // 170: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
-	147, // 171: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
-	148, // 172: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
-	149, // 173: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
-	150, // 174: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
-	104, // 175: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
-	101, // 176: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
-	151, // 177: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
-	152, // 178: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
-	153, // 179: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
-	154, // 180: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
-	57,  // 181: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
-	56,  // 182: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
-	97,  // 183: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
-	155, // 184: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
-	156, // 185: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
-	81,  // 186: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
-	151, // 187: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
-	157, // 188: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
-	101, // 189: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
-	158, // 190: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
-	159, // 191: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
-	160, // 192: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
-	101, // 193: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
-	161, // 194: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
-	162, // 195: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
-	163, // 196: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
-	164, // 197: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
-	165, // 198: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
-	166, // 199: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
-	167, // 200: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
-	159, // 201: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
-	168, // 202: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
-	169, // 203: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
-	170, // 204: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
-	171, // 205: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
-	172, // 206: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
-	173, // 207: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
-	174, // 208: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
-	175, // 209: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
-	176, // 210: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
-	177, // 211: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
-	178, // 212: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
-	179, // 213: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
-	180, // 214: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
-	181, // 215: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
-	182, // 216: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
-	183, // 217: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
-	184, // 218: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
-	61,  // 219: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
-	185, // 220: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
-	186, // 221: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
-	187, // 222: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
-	9,   // 223: muster.log.v1.Entry.dependency_review:type_name -> muster.log.v1.DependencyReview
-	82,  // 224: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
-	5,   // 225: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
-	81,  // 226: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
-	81,  // 227: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
-	101, // 228: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
-	81,  // 229: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
-	104, // 230: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
-	101, // 231: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
-	81,  // 232: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
-	101, // 233: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
-	81,  // 234: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
-	11,  // 235: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
-	13,  // 236: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
-	43,  // 237: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
-	69,  // 238: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
-	74,  // 239: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
-	70,  // 240: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
-	188, // 241: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
-	189, // 242: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
-	190, // 243: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
-	191, // 244: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
-	154, // 245: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
-	68,  // 246: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
-	67,  // 247: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
-	75,  // 248: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
-	73,  // 249: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
-	72,  // 250: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
-	66,  // 251: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
-	101, // 252: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
-	125, // 253: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
-	101, // 254: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
-	101, // 255: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
-	192, // 256: muster.log.v1.AdviseSaves.advice:type_name -> muster.api.v1.SaveAdvice
-	97,  // 257: muster.log.v1.ReviewRoles.fence:type_name -> muster.api.v1.Fence
-	258, // [258:258] is the sub-list for method output_type
-	258, // [258:258] is the sub-list for method input_type
-	258, // [258:258] is the sub-list for extension type_name
-	258, // [258:258] is the sub-list for extension extendee
-	0,   // [0:258] is the sub-list for field type_name
+	85,  // 1: muster.log.v1.Command.proposed_at:type_name -> google.protobuf.Timestamp
+	86,  // 2: muster.log.v1.Command.principal:type_name -> muster.api.v1.Principal
+	87,  // 3: muster.log.v1.Command.archive_lookup:type_name -> muster.log.v1.ArchiveLookup
+	18,  // 4: muster.log.v1.Command.submit_jobs:type_name -> muster.log.v1.SubmitJobs
+	20,  // 5: muster.log.v1.Command.cancel_jobs:type_name -> muster.log.v1.CancelJobs
+	21,  // 6: muster.log.v1.Command.update_jobs:type_name -> muster.log.v1.UpdateJobs
+	22,  // 7: muster.log.v1.Command.place:type_name -> muster.log.v1.Place
+	24,  // 8: muster.log.v1.Command.start_attempt:type_name -> muster.log.v1.StartAttempt
+	26,  // 9: muster.log.v1.Command.end_attempt:type_name -> muster.log.v1.EndAttempt
+	27,  // 10: muster.log.v1.Command.create_step:type_name -> muster.log.v1.CreateStep
+	28,  // 11: muster.log.v1.Command.start_step:type_name -> muster.log.v1.StartStep
+	29,  // 12: muster.log.v1.Command.end_step:type_name -> muster.log.v1.EndStep
+	39,  // 13: muster.log.v1.Command.report_tasks:type_name -> muster.log.v1.ReportTasks
+	41,  // 14: muster.log.v1.Command.join_node:type_name -> muster.log.v1.JoinNode
+	42,  // 15: muster.log.v1.Command.lose_node:type_name -> muster.log.v1.LoseNode
+	43,  // 16: muster.log.v1.Command.fence_node:type_name -> muster.log.v1.FenceNode
+	52,  // 17: muster.log.v1.Command.update_nodes:type_name -> muster.log.v1.UpdateNodes
+	54,  // 18: muster.log.v1.Command.configure:type_name -> muster.log.v1.Configure
+	55,  // 19: muster.log.v1.Command.put_blob:type_name -> muster.log.v1.PutBlob
+	56,  // 20: muster.log.v1.Command.announce_member:type_name -> muster.log.v1.AnnounceMember
+	57,  // 21: muster.log.v1.Command.raise_level:type_name -> muster.log.v1.RaiseLevel
+	58,  // 22: muster.log.v1.Command.tick:type_name -> muster.log.v1.Tick
+	59,  // 23: muster.log.v1.Command.explain_jobs:type_name -> muster.log.v1.ExplainJobs
+	62,  // 24: muster.log.v1.Command.prune:type_name -> muster.log.v1.Prune
+	14,  // 25: muster.log.v1.Command.bootstrap:type_name -> muster.log.v1.Bootstrap
+	40,  // 26: muster.log.v1.Command.report_health:type_name -> muster.log.v1.ReportHealth
+	44,  // 27: muster.log.v1.Command.suspect_node:type_name -> muster.log.v1.SuspectNode
+	48,  // 28: muster.log.v1.Command.commit_checkpoint:type_name -> muster.log.v1.CommitCheckpoint
+	49,  // 29: muster.log.v1.Command.update_checkpoint:type_name -> muster.log.v1.UpdateCheckpoint
+	50,  // 30: muster.log.v1.Command.release_nodes:type_name -> muster.log.v1.ReleaseNodes
+	51,  // 31: muster.log.v1.Command.notice_attempt:type_name -> muster.log.v1.NoticeAttempt
+	63,  // 32: muster.log.v1.Command.change_accounts:type_name -> muster.log.v1.ChangeAccounts
+	64,  // 33: muster.log.v1.Command.change_reservation:type_name -> muster.log.v1.ChangeReservation
+	66,  // 34: muster.log.v1.Command.publish_outputs:type_name -> muster.log.v1.PublishOutputs
+	88,  // 35: muster.log.v1.Command.settle_restore:type_name -> muster.log.v1.SettleRestore
+	89,  // 36: muster.log.v1.Command.change_backups:type_name -> muster.log.v1.ChangeBackups
+	53,  // 37: muster.log.v1.Command.administer_nodes:type_name -> muster.log.v1.AdministerNodes
+	67,  // 38: muster.log.v1.Command.change_join_token:type_name -> muster.log.v1.ChangeJoinToken
+	68,  // 39: muster.log.v1.Command.register_host:type_name -> muster.log.v1.RegisterHost
+	69,  // 40: muster.log.v1.Command.change_hosts:type_name -> muster.log.v1.ChangeHosts
+	90,  // 41: muster.log.v1.Command.change_tokens:type_name -> muster.log.v1.ChangeTokens
+	91,  // 42: muster.log.v1.Command.change_certificates:type_name -> muster.log.v1.ChangeCertificates
+	92,  // 43: muster.log.v1.Command.open_batch:type_name -> muster.log.v1.OpenBatch
+	93,  // 44: muster.log.v1.Command.release_batch:type_name -> muster.log.v1.ReleaseBatch
+	94,  // 45: muster.log.v1.Command.recall_jobs:type_name -> muster.log.v1.RecallJobs
+	95,  // 46: muster.log.v1.Command.change_webhook:type_name -> muster.log.v1.ChangeWebhook
+	96,  // 47: muster.log.v1.Command.acknowledge_webhook:type_name -> muster.log.v1.AcknowledgeWebhook
+	97,  // 48: muster.log.v1.Command.announce_attention:type_name -> muster.log.v1.AnnounceAttention
+	98,  // 49: muster.log.v1.Command.record_audit:type_name -> muster.log.v1.RecordAudit
+	99,  // 50: muster.log.v1.Command.report_mail:type_name -> muster.log.v1.ReportMail
+	100, // 51: muster.log.v1.Command.change_power:type_name -> muster.log.v1.ChangePower
+	45,  // 52: muster.log.v1.Command.assign_witnesses:type_name -> muster.log.v1.AssignWitnesses
+	8,   // 53: muster.log.v1.Command.change_spares:type_name -> muster.log.v1.ChangeSpares
+	7,   // 54: muster.log.v1.Command.replace_nodes:type_name -> muster.log.v1.ReplaceNodes
+	6,   // 55: muster.log.v1.Command.observe_attempt:type_name -> muster.log.v1.ObserveAttempt
+	65,  // 56: muster.log.v1.Command.record_groups:type_name -> muster.log.v1.UserGroups
+	82,  // 57: muster.log.v1.Command.review_attempt:type_name -> muster.log.v1.ReviewAttempt
+	37,  // 58: muster.log.v1.Command.review_repair:type_name -> muster.log.v1.ReviewRepair
+	80,  // 59: muster.log.v1.Command.review_run:type_name -> muster.log.v1.ReviewRun
+	12,  // 60: muster.log.v1.Command.resolve_dependencies:type_name -> muster.log.v1.ResolveDependencies
+	84,  // 61: muster.log.v1.Command.review_roles:type_name -> muster.log.v1.ReviewRoles
+	81,  // 62: muster.log.v1.Command.advise_saves:type_name -> muster.log.v1.AdviseSaves
+	2,   // 63: muster.log.v1.Command.judge_attempt:type_name -> muster.log.v1.JudgeAttempt
+	101, // 64: muster.log.v1.JudgeAttempt.revision:type_name -> muster.api.v1.Revision
+	101, // 65: muster.log.v1.JudgeAttempt.ledger_revision:type_name -> muster.api.v1.Revision
+	102, // 66: muster.log.v1.JudgeAttempt.verdict:type_name -> muster.api.v1.Verdict
+	103, // 67: muster.log.v1.JudgeAttempt.finding:type_name -> muster.api.v1.Finding
+	104, // 68: muster.log.v1.JudgeAttempt.warning:type_name -> muster.api.v1.AttemptWarning
+	3,   // 69: muster.log.v1.JudgeAttempt.end:type_name -> muster.log.v1.JudgedEnd
+	4,   // 70: muster.log.v1.JudgeAttempt.divergences:type_name -> muster.log.v1.JudgedDivergence
+	5,   // 71: muster.log.v1.JudgeAttempt.steps:type_name -> muster.log.v1.JudgedStep
+	105, // 72: muster.log.v1.JudgedEnd.failure:type_name -> muster.api.v1.FailureClass
+	106, // 73: muster.log.v1.JudgedEnd.bad_output:type_name -> muster.api.v1.BadOutput
+	106, // 74: muster.log.v1.JudgedDivergence.bad_output:type_name -> muster.api.v1.BadOutput
+	107, // 75: muster.log.v1.ObserveAttempt.fence:type_name -> muster.api.v1.Fence
+	108, // 76: muster.log.v1.ObserveAttempt.stragglers:type_name -> muster.api.v1.Straggler
+	107, // 77: muster.log.v1.ReplaceNodes.fence:type_name -> muster.api.v1.Fence
+	109, // 78: muster.log.v1.ReplaceNodes.joining:type_name -> muster.api.v1.Placement
+	107, // 79: muster.log.v1.ChangeSpares.fence:type_name -> muster.api.v1.Fence
+	109, // 80: muster.log.v1.ChangeSpares.add:type_name -> muster.api.v1.Placement
+	110, // 81: muster.log.v1.Result.refusal:type_name -> muster.api.v1.ErrorDetail
+	101, // 82: muster.log.v1.Result.revision:type_name -> muster.api.v1.Revision
+	111, // 83: muster.log.v1.Result.submitted:type_name -> muster.api.v1.SubmitResult
+	110, // 84: muster.log.v1.Result.refusals:type_name -> muster.api.v1.ErrorDetail
+	10,  // 85: muster.log.v1.Result.remainder:type_name -> muster.log.v1.Remainder
+	112, // 86: muster.log.v1.Remainder.elements:type_name -> muster.api.v1.ArrayElements
+	11,  // 87: muster.log.v1.Remainder.bookmark:type_name -> muster.log.v1.Bookmark
+	113, // 88: muster.log.v1.Bootstrap.configuration:type_name -> muster.api.v1.Configuration
+	17,  // 89: muster.log.v1.Bootstrap.rollback:type_name -> muster.log.v1.Rollback
+	85,  // 90: muster.log.v1.TermStart.time:type_name -> google.protobuf.Timestamp
+	101, // 91: muster.log.v1.Position.revision:type_name -> muster.api.v1.Revision
+	15,  // 92: muster.log.v1.Position.term:type_name -> muster.log.v1.TermStart
+	85,  // 93: muster.log.v1.Rollback.time:type_name -> google.protobuf.Timestamp
+	16,  // 94: muster.log.v1.Rollback.seen:type_name -> muster.log.v1.Position
+	16,  // 95: muster.log.v1.Rollback.found:type_name -> muster.log.v1.Position
+	114, // 96: muster.log.v1.Rollback.restore:type_name -> muster.log.v1.Restore
+	115, // 97: muster.log.v1.SubmitJobs.specs:type_name -> muster.api.v1.JobSpec
+	19,  // 98: muster.log.v1.SubmitJobs.blobs:type_name -> muster.log.v1.BlobContent
+	116, // 99: muster.log.v1.SubmitJobs.trace:type_name -> muster.api.v1.TraceContext
+	117, // 100: muster.log.v1.SubmitJobs.keys:type_name -> muster.log.v1.SubmissionKey
+	112, // 101: muster.log.v1.CancelJobs.elements:type_name -> muster.api.v1.ArrayElements
+	11,  // 102: muster.log.v1.CancelJobs.bookmark:type_name -> muster.log.v1.Bookmark
+	118, // 103: muster.log.v1.UpdateJobs.request:type_name -> muster.api.v1.UpdateJobRequest
+	101, // 104: muster.log.v1.UpdateJobs.hook_saw:type_name -> muster.api.v1.Revision
+	11,  // 105: muster.log.v1.UpdateJobs.bookmark:type_name -> muster.log.v1.Bookmark
+	109, // 106: muster.log.v1.Place.placement:type_name -> muster.api.v1.Placement
+	109, // 107: muster.log.v1.Place.spares:type_name -> muster.api.v1.Placement
+	107, // 108: muster.log.v1.StartAttempt.fence:type_name -> muster.api.v1.Fence
+	119, // 109: muster.log.v1.StartAttempt.prepared:type_name -> muster.api.v1.PreparedNode
+	25,  // 110: muster.log.v1.StartAttempt.resume:type_name -> muster.log.v1.ResumeCheck
+	120, // 111: muster.log.v1.StartAttempt.storage:type_name -> muster.api.v1.JobStorage
+	121, // 112: muster.log.v1.StartAttempt.local_resume:type_name -> muster.api.v1.ResumePoint
+	23,  // 113: muster.log.v1.StartAttempt.packed:type_name -> muster.log.v1.PackedPorts
+	107, // 114: muster.log.v1.EndAttempt.fence:type_name -> muster.api.v1.Fence
+	105, // 115: muster.log.v1.EndAttempt.failure:type_name -> muster.api.v1.FailureClass
+	85,  // 116: muster.log.v1.EndAttempt.fault_time:type_name -> google.protobuf.Timestamp
+	122, // 117: muster.log.v1.CreateStep.spec:type_name -> muster.api.v1.StepSpec
+	19,  // 118: muster.log.v1.CreateStep.blobs:type_name -> muster.log.v1.BlobContent
+	116, // 119: muster.log.v1.CreateStep.trace:type_name -> muster.api.v1.TraceContext
+	107, // 120: muster.log.v1.StartStep.fence:type_name -> muster.api.v1.Fence
+	119, // 121: muster.log.v1.StartStep.prepared:type_name -> muster.api.v1.PreparedNode
+	23,  // 122: muster.log.v1.StartStep.packed:type_name -> muster.log.v1.PackedPorts
+	107, // 123: muster.log.v1.EndStep.fence:type_name -> muster.api.v1.Fence
+	123, // 124: muster.log.v1.EndStep.state:type_name -> muster.api.v1.StepState
+	107, // 125: muster.log.v1.TaskReport.fence:type_name -> muster.api.v1.Fence
+	34,  // 126: muster.log.v1.TaskReport.step_ended:type_name -> muster.log.v1.StepEnded
+	35,  // 127: muster.log.v1.TaskReport.attempt_reaped:type_name -> muster.log.v1.AttemptReaped
+	38,  // 128: muster.log.v1.TaskReport.prepare_failed:type_name -> muster.log.v1.PrepareFailed
+	31,  // 129: muster.log.v1.TaskReport.checkpoint_seen:type_name -> muster.log.v1.CheckpointSeen
+	32,  // 130: muster.log.v1.TaskReport.hung:type_name -> muster.log.v1.Hung
+	33,  // 131: muster.log.v1.TaskReport.progressed:type_name -> muster.log.v1.Progressed
+	124, // 132: muster.log.v1.TaskReport.image_resolved:type_name -> muster.api.v1.PinnedImage
+	125, // 133: muster.log.v1.TaskReport.infrastructure_fault:type_name -> muster.api.v1.InfrastructureFault
+	36,  // 134: muster.log.v1.TaskReport.hang_inspected:type_name -> muster.log.v1.HangInspected
+	106, // 135: muster.log.v1.TaskReport.bad_output:type_name -> muster.api.v1.BadOutput
+	121, // 136: muster.log.v1.TaskReport.local_replicated:type_name -> muster.api.v1.ResumePoint
+	126, // 137: muster.log.v1.TaskReport.pair_answer:type_name -> muster.api.v1.PairAnswer
+	104, // 138: muster.log.v1.TaskReport.warning:type_name -> muster.api.v1.AttemptWarning
+	103, // 139: muster.log.v1.TaskReport.finding:type_name -> muster.api.v1.Finding
+	127, // 140: muster.log.v1.TaskReport.training_end:type_name -> muster.api.v1.TrainingEnd
+	128, // 141: muster.log.v1.TaskReport.last_losses:type_name -> muster.api.v1.LossRange
+	83,  // 142: muster.log.v1.TaskReport.readiness:type_name -> muster.log.v1.Readiness
+	129, // 143: muster.log.v1.TaskReport.warmth:type_name -> muster.api.v1.Warmth
+	130, // 144: muster.log.v1.TaskReport.training_process:type_name -> muster.api.v1.TrainingProcess
+	131, // 145: muster.log.v1.CheckpointSeen.checkpoint:type_name -> muster.api.v1.Checkpoint
+	85,  // 146: muster.log.v1.Hung.silent_since:type_name -> google.protobuf.Timestamp
+	132, // 147: muster.log.v1.Progressed.finite_loss:type_name -> muster.api.v1.FiniteLoss
+	85,  // 148: muster.log.v1.Progressed.last_time:type_name -> google.protobuf.Timestamp
+	128, // 149: muster.log.v1.Progressed.loss_range:type_name -> muster.api.v1.LossRange
+	133, // 150: muster.log.v1.StepEnded.exits:type_name -> muster.api.v1.TaskExit
+	85,  // 151: muster.log.v1.StepEnded.exec_time:type_name -> google.protobuf.Timestamp
+	134, // 152: muster.log.v1.StepEnded.usage:type_name -> muster.api.v1.StepUsage
+	135, // 153: muster.log.v1.StepEnded.first_failure:type_name -> muster.api.v1.FailedTask
+	136, // 154: muster.log.v1.StepEnded.storage_fault:type_name -> muster.api.v1.StorageFault
+	101, // 155: muster.log.v1.StepEnded.publications:type_name -> muster.api.v1.Revision
+	137, // 156: muster.log.v1.StepEnded.first_error:type_name -> muster.api.v1.ProgramError
+	138, // 157: muster.log.v1.StepEnded.notice_sight:type_name -> muster.api.v1.NoticeSight
+	139, // 158: muster.log.v1.AttemptReaped.gpu_usage:type_name -> muster.api.v1.GpuUsage
+	140, // 159: muster.log.v1.HangInspected.ranks:type_name -> muster.api.v1.RankProgress
+	85,  // 160: muster.log.v1.HangInspected.last_time:type_name -> google.protobuf.Timestamp
+	141, // 161: muster.log.v1.HangInspected.stacks:type_name -> muster.api.v1.Stack
+	142, // 162: muster.log.v1.HangInspected.lag:type_name -> muster.api.v1.CollectiveLag
+	143, // 163: muster.log.v1.HangInspected.work:type_name -> muster.api.v1.WorkSigns
+	144, // 164: muster.log.v1.ReviewRepair.result:type_name -> muster.api.v1.RepairResult
+	136, // 165: muster.log.v1.PrepareFailed.storage_fault:type_name -> muster.api.v1.StorageFault
+	145, // 166: muster.log.v1.ReportTasks.instance:type_name -> muster.api.v1.Instance
+	30,  // 167: muster.log.v1.ReportTasks.reports:type_name -> muster.log.v1.TaskReport
+	145, // 168: muster.log.v1.ReportHealth.instance:type_name -> muster.api.v1.Instance
+	146, // 169: muster.log.v1.ReportHealth.conditions:type_name -> muster.api.v1.Condition
+	144, // 170: muster.log.v1.ReportHealth.repair:type_name -> muster.api.v1.RepairResult
+	147, // 171: muster.log.v1.JoinNode.spec:type_name -> muster.api.v1.NodeSpec
+	145, // 172: muster.log.v1.JoinNode.instance:type_name -> muster.api.v1.Instance
+	46,  // 173: muster.log.v1.AssignWitnesses.changes:type_name -> muster.log.v1.WitnessChange
+	101, // 174: muster.log.v1.WitnessChange.confirmed:type_name -> muster.api.v1.Revision
+	148, // 175: muster.log.v1.WitnessChange.add:type_name -> muster.api.v1.WitnessSet
+	85,  // 176: muster.log.v1.Outage.start_time:type_name -> google.protobuf.Timestamp
+	85,  // 177: muster.log.v1.Outage.end_time:type_name -> google.protobuf.Timestamp
+	131, // 178: muster.log.v1.CommitCheckpoint.checkpoint:type_name -> muster.api.v1.Checkpoint
+	149, // 179: muster.log.v1.UpdateCheckpoint.request:type_name -> muster.api.v1.UpdateCheckpointRequest
+	107, // 180: muster.log.v1.NoticeAttempt.fence:type_name -> muster.api.v1.Fence
+	150, // 181: muster.log.v1.NoticeAttempt.cause:type_name -> muster.api.v1.NoticeCause
+	151, // 182: muster.log.v1.UpdateNodes.request:type_name -> muster.api.v1.UpdateNodesRequest
+	152, // 183: muster.log.v1.AdministerNodes.remove:type_name -> muster.api.v1.RemoveNodesRequest
+	153, // 184: muster.log.v1.AdministerNodes.reboot:type_name -> muster.api.v1.RebootNodesRequest
+	154, // 185: muster.log.v1.AdministerNodes.cancel_reboot:type_name -> muster.api.v1.CancelRebootRequest
+	155, // 186: muster.log.v1.AdministerNodes.accept_hardware:type_name -> muster.api.v1.AcceptHardwareRequest
+	156, // 187: muster.log.v1.AdministerNodes.record_repair:type_name -> muster.api.v1.RecordRepairRequest
+	113, // 188: muster.log.v1.Configure.configuration:type_name -> muster.api.v1.Configuration
+	101, // 189: muster.log.v1.Configure.expected:type_name -> muster.api.v1.Revision
+	157, // 190: muster.log.v1.Configure.accounts:type_name -> muster.api.v1.ChangeAccountsRequest
+	158, // 191: muster.log.v1.Configure.followed_file:type_name -> muster.api.v1.FollowedFile
+	159, // 192: muster.log.v1.PutBlob.piece:type_name -> muster.api.v1.PutBlobRequest
+	160, // 193: muster.log.v1.AnnounceMember.member:type_name -> muster.api.v1.Member
+	61,  // 194: muster.log.v1.ExplainJobs.reasons:type_name -> muster.log.v1.JobReason
+	60,  // 195: muster.log.v1.ExplainJobs.steps:type_name -> muster.log.v1.StepProgress
+	107, // 196: muster.log.v1.StepProgress.fence:type_name -> muster.api.v1.Fence
+	161, // 197: muster.log.v1.JobReason.reason:type_name -> muster.api.v1.WaitReason
+	162, // 198: muster.log.v1.JobReason.obstacle:type_name -> muster.api.v1.Obstacle
+	85,  // 199: muster.log.v1.Prune.uploads_before:type_name -> google.protobuf.Timestamp
+	157, // 200: muster.log.v1.ChangeAccounts.request:type_name -> muster.api.v1.ChangeAccountsRequest
+	163, // 201: muster.log.v1.ChangeReservation.request:type_name -> muster.api.v1.ChangeReservationRequest
+	101, // 202: muster.log.v1.ChangeReservation.expected:type_name -> muster.api.v1.Revision
+	164, // 203: muster.log.v1.ChangeJoinToken.create:type_name -> muster.api.v1.CreateJoinTokenRequest
+	165, // 204: muster.log.v1.RegisterHost.host:type_name -> muster.api.v1.Host
+	166, // 205: muster.log.v1.ChangeHosts.request:type_name -> muster.api.v1.ChangeHostsRequest
+	101, // 206: muster.log.v1.Entry.revision:type_name -> muster.api.v1.Revision
+	167, // 207: muster.log.v1.Entry.account:type_name -> muster.api.v1.Account
+	168, // 208: muster.log.v1.Entry.user:type_name -> muster.api.v1.User
+	169, // 209: muster.log.v1.Entry.qos:type_name -> muster.api.v1.Qos
+	170, // 210: muster.log.v1.Entry.usage:type_name -> muster.api.v1.Usage
+	171, // 211: muster.log.v1.Entry.reservation:type_name -> muster.api.v1.Reservation
+	172, // 212: muster.log.v1.Entry.backups:type_name -> muster.log.v1.Backups
+	173, // 213: muster.log.v1.Entry.configuration_history:type_name -> muster.api.v1.ConfigurationHistory
+	165, // 214: muster.log.v1.Entry.host:type_name -> muster.api.v1.Host
+	174, // 215: muster.log.v1.Entry.join_token:type_name -> muster.api.v1.JoinToken
+	175, // 216: muster.log.v1.Entry.host_policy:type_name -> muster.api.v1.HostPolicy
+	176, // 217: muster.log.v1.Entry.service_token:type_name -> muster.api.v1.ServiceToken
+	177, // 218: muster.log.v1.Entry.ca_rotation:type_name -> muster.api.v1.CaRotation
+	178, // 219: muster.log.v1.Entry.host_certificate:type_name -> muster.api.v1.HostCertificate
+	179, // 220: muster.log.v1.Entry.archive:type_name -> muster.log.v1.Archive
+	180, // 221: muster.log.v1.Entry.idempotency:type_name -> muster.log.v1.IdempotencyRecord
+	181, // 222: muster.log.v1.Entry.webhook:type_name -> muster.log.v1.WebhookRecord
+	182, // 223: muster.log.v1.Entry.webhook_event:type_name -> muster.api.v1.WebhookEvent
+	183, // 224: muster.log.v1.Entry.audit_record:type_name -> muster.api.v1.AuditRecord
+	184, // 225: muster.log.v1.Entry.recovery_totals:type_name -> muster.log.v1.RecoveryTotals
+	185, // 226: muster.log.v1.Entry.mail_queue:type_name -> muster.log.v1.MailQueue
+	186, // 227: muster.log.v1.Entry.mail:type_name -> muster.log.v1.Mail
+	187, // 228: muster.log.v1.Entry.array_mail:type_name -> muster.log.v1.ArrayMail
+	188, // 229: muster.log.v1.Entry.mail_timer:type_name -> muster.log.v1.MailTimer
+	189, // 230: muster.log.v1.Entry.pool_status:type_name -> muster.api.v1.PoolStatus
+	190, // 231: muster.log.v1.Entry.machine:type_name -> muster.log.v1.MachineRecord
+	65,  // 232: muster.log.v1.Entry.user_groups:type_name -> muster.log.v1.UserGroups
+	191, // 233: muster.log.v1.Entry.reservation_usage:type_name -> muster.api.v1.ReservationUsage
+	192, // 234: muster.log.v1.Entry.incident:type_name -> muster.api.v1.Incident
+	193, // 235: muster.log.v1.Entry.node_event:type_name -> muster.api.v1.NodeEvent
+	13,  // 236: muster.log.v1.Entry.dependency_review:type_name -> muster.log.v1.DependencyReview
+	86,  // 237: muster.log.v1.RequestRecord.principal:type_name -> muster.api.v1.Principal
+	9,   // 238: muster.log.v1.RequestRecord.result:type_name -> muster.log.v1.Result
+	85,  // 239: muster.log.v1.RequestRecord.answered_at:type_name -> google.protobuf.Timestamp
+	85,  // 240: muster.log.v1.BlobRecord.begin_time:type_name -> google.protobuf.Timestamp
+	101, // 241: muster.log.v1.BlobRecord.revision:type_name -> muster.api.v1.Revision
+	85,  // 242: muster.log.v1.FormerLease.end_time:type_name -> google.protobuf.Timestamp
+	113, // 243: muster.log.v1.Cluster.configuration:type_name -> muster.api.v1.Configuration
+	101, // 244: muster.log.v1.Cluster.configuration_revision:type_name -> muster.api.v1.Revision
+	85,  // 245: muster.log.v1.Cluster.state_time:type_name -> google.protobuf.Timestamp
+	101, // 246: muster.log.v1.Cluster.revision:type_name -> muster.api.v1.Revision
+	85,  // 247: muster.log.v1.Cluster.health_drains:type_name -> google.protobuf.Timestamp
+	15,  // 248: muster.log.v1.Cluster.terms:type_name -> muster.log.v1.TermStart
+	17,  // 249: muster.log.v1.Cluster.rollback:type_name -> muster.log.v1.Rollback
+	47,  // 250: muster.log.v1.Cluster.outage:type_name -> muster.log.v1.Outage
+	73,  // 251: muster.log.v1.Cluster.former_lease:type_name -> muster.log.v1.FormerLease
+	78,  // 252: muster.log.v1.Record.header:type_name -> muster.log.v1.SnapshotHeader
+	74,  // 253: muster.log.v1.Record.cluster:type_name -> muster.log.v1.Cluster
+	194, // 254: muster.log.v1.Record.job:type_name -> muster.api.v1.Job
+	195, // 255: muster.log.v1.Record.attempt:type_name -> muster.api.v1.Attempt
+	196, // 256: muster.log.v1.Record.step:type_name -> muster.api.v1.Step
+	197, // 257: muster.log.v1.Record.node:type_name -> muster.api.v1.Node
+	160, // 258: muster.log.v1.Record.member:type_name -> muster.api.v1.Member
+	72,  // 259: muster.log.v1.Record.blob:type_name -> muster.log.v1.BlobRecord
+	71,  // 260: muster.log.v1.Record.request:type_name -> muster.log.v1.RequestRecord
+	79,  // 261: muster.log.v1.Record.trailer:type_name -> muster.log.v1.SnapshotTrailer
+	77,  // 262: muster.log.v1.Record.tombstone:type_name -> muster.log.v1.Tombstone
+	76,  // 263: muster.log.v1.Record.ledger:type_name -> muster.log.v1.Ledger
+	70,  // 264: muster.log.v1.Record.entry:type_name -> muster.log.v1.Entry
+	101, // 265: muster.log.v1.Ledger.revision:type_name -> muster.api.v1.Revision
+	131, // 266: muster.log.v1.Ledger.checkpoints:type_name -> muster.api.v1.Checkpoint
+	101, // 267: muster.log.v1.Tombstone.revision:type_name -> muster.api.v1.Revision
+	101, // 268: muster.log.v1.SnapshotHeader.revision:type_name -> muster.api.v1.Revision
+	198, // 269: muster.log.v1.AdviseSaves.advice:type_name -> muster.api.v1.SaveAdvice
+	107, // 270: muster.log.v1.ReviewRoles.fence:type_name -> muster.api.v1.Fence
+	271, // [271:271] is the sub-list for method output_type
+	271, // [271:271] is the sub-list for method input_type
+	271, // [271:271] is the sub-list for extension type_name
+	271, // [271:271] is the sub-list for extension extendee
+	0,   // [0:271] is the sub-list for field type_name
 }
 
 func init() { file_muster_log_v1_log_proto_init() }
@@ -9602,11 +10054,12 @@ func file_muster_log_v1_log_proto_init() {
 		(*Command_ResolveDependencies)(nil),
 		(*Command_ReviewRoles)(nil),
 		(*Command_AdviseSaves)(nil),
+		(*Command_JudgeAttempt)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[3].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[16].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[18].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[26].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[7].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[20].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[22].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[30].OneofWrappers = []any{
 		(*TaskReport_StepEnded)(nil),
 		(*TaskReport_AttemptReaped)(nil),
 		(*TaskReport_PrepareFailed)(nil),
@@ -9627,23 +10080,25 @@ func file_muster_log_v1_log_proto_init() {
 		(*TaskReport_EvaluatedReplaced)(nil),
 		(*TaskReport_Readiness)(nil),
 		(*TaskReport_Warmth)(nil),
+		(*TaskReport_TrainingProcess)(nil),
+		(*TaskReport_HidesExits)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[28].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[29].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[34].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[37].OneofWrappers = []any{}
-	file_muster_log_v1_log_proto_msgTypes[49].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[32].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[41].OneofWrappers = []any{}
+	file_muster_log_v1_log_proto_msgTypes[53].OneofWrappers = []any{
 		(*AdministerNodes_Remove)(nil),
 		(*AdministerNodes_Reboot)(nil),
 		(*AdministerNodes_CancelReboot)(nil),
 		(*AdministerNodes_AcceptHardware)(nil),
 		(*AdministerNodes_RecordRepair)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[63].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[67].OneofWrappers = []any{
 		(*ChangeJoinToken_Create)(nil),
 		(*ChangeJoinToken_Revoke)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[66].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[70].OneofWrappers = []any{
 		(*Entry_Account)(nil),
 		(*Entry_User)(nil),
 		(*Entry_Qos)(nil),
@@ -9675,7 +10130,7 @@ func file_muster_log_v1_log_proto_init() {
 		(*Entry_NodeEvent)(nil),
 		(*Entry_DependencyReview)(nil),
 	}
-	file_muster_log_v1_log_proto_msgTypes[71].OneofWrappers = []any{
+	file_muster_log_v1_log_proto_msgTypes[75].OneofWrappers = []any{
 		(*Record_Header)(nil),
 		(*Record_Cluster)(nil),
 		(*Record_Job)(nil),
@@ -9696,7 +10151,7 @@ func file_muster_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_muster_log_v1_log_proto_rawDesc), len(file_muster_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   81,
+			NumMessages:   85,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

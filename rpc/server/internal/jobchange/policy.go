@@ -22,7 +22,7 @@ func completePolicy(view *fsm.View, spec *apiv1.JobSpec) error {
 	if err := policy.Complete(spec, partition, view.Settings()); err != nil {
 		return intake.Malformed("recovery.policy", "%v", err)
 	}
-	if policy.Applies(spec) && view.Level() >= level.DeclaredTrainings {
+	if policy.Applies(spec) && view.Level() >= level.Verdicts {
 		spec.Recovery.Trainings = cmp.Or(spec.Recovery.Trainings, apiv1.Trainings_TRAININGS_STAGES)
 	}
 	return nil
