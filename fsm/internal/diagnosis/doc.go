@@ -2,8 +2,8 @@
 //
 //	failure --> Open --> evidence from the nodes --> Diagnose --> class, blamed nodes, action
 //
-// Diagnose (tables.go) is a pure function of a Case. It goes through three tables, which
-// docs/reference/recovery.md shows: causes, actions and adjustments. Each has a file for its general rows, and each
+// Diagnose (tables.go) is a pure function of a Case. It goes through three tables: causes, actions and
+// adjustments. docs/reference/recovery.md has their main rows. Each has a file for its general rows, and each
 // remedy has one for its own, such as outages.go. evidence.go, cases.go and starts.go read a Case from the state.
 // suspicion.go decides afterwards whether a replaced node was at fault.
 //
