@@ -4,6 +4,7 @@ package scripts
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -15,15 +16,22 @@ import (
 
 const nan = "nan"
 
+// A run is restless if it exhausts the test's patience.
+const held, restless = "held", "restless"
+
 // outcome is what the program's record and its files say of one run of a script.
 type outcome struct {
 	record string
 	// starts counts the starts of the script, in all its jobs.
 	starts int
+	// launches counts those of the program, which a role's restart repeats without the script.
+	launches int
 	// hasFinished is set if the script has reached its end, and its last job has ended as the script intends.
 	hasFinished bool
 	// hasSucceeded is set if its last job has completed, or an afterok successor has run.
 	hasSucceeded bool
+	// end is the state of its last job, or else held or restless.
+	end string
 	// isFollowed is set if an afterany successor has run.
 	isFollowed bool
 	// results has the final weights and the scores, by their names.
@@ -43,15 +51,25 @@ type entry struct {
 	path, content   string
 }
 
-// readOutcome reads the directory of a run by one of its records. kept is the number of saves in the job's declared retention, or 0.
-func readOutcome(dir fs.FS, recordName string, isOver bool, kept int) outcome {
+// terms are what a job has declared about its saves.
+type terms struct {
+	// kept is the number of saves in its retention, or 0.
+	kept int
+	// areStages is set if each training may build on those that began before it.
+	areStages bool
+}
+
+// readOutcome reads the directory of a run by one of its records.
+func readOutcome(dir fs.FS, recordName string, isOver bool, declared terms) outcome {
 	record, _ := fs.ReadFile(dir, recordName) // It is missing if the script never started.
 	o := outcome{record: string(record), results: map[string]string{}, traces: readTraces(dir)}
 	sound := map[string]entry{} // The files that the program has left in place, by their paths.
 	hasDiverged := map[string]bool{}
 	highest := map[string]int{}  // The highest step of which a training has had a sound save.
-	isStale := map[string]bool{} // The trainings that have begun on an unfinished base. Their saves are not sound.
-	var rollback entry           // The rollback that the next start must follow.
+	isStale := map[string]bool{} // The stages that follow an unfinished one. Their saves are not sound.
+	var order []string           // The trainings, by their first starts.
+	isUnfinished := func(training string) bool { return cmp.Or(o.results[training+"/model"], nan) == nan }
+	var rollback entry // The rollback that the next start must follow.
 	for line := range strings.Lines(o.record) {
 		var e entry
 		_, _ = fmt.Sscan(line, &e.event, &e.training, &e.step, &e.path, &e.content) // The script's lines have only the event.
@@ -81,9 +99,12 @@ func readOutcome(dir fs.FS, recordName string, isOver bool, kept int) outcome {
 		case "overlapped":
 			o.harms = append(o.harms, e.training+" ran twice at once")
 		case "resumed":
-			if e.step == 0 {
-				isStale[e.training] = e.training == "sft" && o.results["pre/model"] == ""
+			o.launches++
+			if !slices.Contains(order, e.training) {
+				order = append(order, e.training)
 			}
+			followsUnfinished := slices.ContainsFunc(order[:slices.Index(order, e.training)], isUnfinished)
+			isStale[e.training] = declared.areStages && followsUnfinished || isStale[e.training] && e.step > 0
 			if e.content == nan && e.step > 0 {
 				o.resumedNaN = append(o.resumedNaN, e.training)
 			}
@@ -99,7 +120,7 @@ func readOutcome(dir fs.FS, recordName string, isOver bool, kept int) outcome {
 	}
 	for _, path := range slices.Sorted(maps.Keys(sound)) {
 		e := sound[path]
-		mayBePruned := e.event == "saved" && kept > 0 && countLaterSaves(sound, e) >= kept
+		mayBePruned := e.event == "saved" && declared.kept > 0 && countLaterSaves(sound, e) >= declared.kept
 		if !mayBePruned && !holds(dir, e) {
 			o.harms = append(o.harms, fmt.Sprintf("%s no longer has step %d", path, e.step))
 		}
@@ -174,6 +195,22 @@ func findWorse(auto, plain outcome, right map[string]string) []string {
 		worse = append(worse, "its afterany successor has not run")
 	}
 	return worse
+}
+
+// findChanges says how the verdict on a reworded script differs. How far a stopped script has got depends on timing, and
+// how often it was tried on the nodes that were free.
+func findChanges(reworded, original outcome) []string {
+	var changes []string
+	if reworded.end != original.end {
+		changes = append(changes, fmt.Sprintf("it ends as %s instead of %s", reworded.end, original.end))
+	}
+	if reworded.starts != original.starts && original.end != held && original.end != restless {
+		changes = append(changes, fmt.Sprintf("it starts %d times instead of %d", reworded.starts, original.starts))
+	}
+	if original.hasFinished && !maps.Equal(reworded.results, original.results) {
+		changes = append(changes, fmt.Sprintf("its results are %v instead of %v", reworded.results, original.results))
+	}
+	return changes
 }
 
 // findDifferences says how a run that Muster only observes differs from one with --requeue.

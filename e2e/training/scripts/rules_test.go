@@ -5,6 +5,7 @@ package scripts
 import (
 	"fmt"
 	"maps"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,48 +19,78 @@ type expectation struct {
 	right map[string]string
 	// sound are the trainings that are meant to end well.
 	sound []string
-	// isBlind is set if nothing shows the run's fault, or if its user has told Muster not to act on it.
-	isBlind bool
+	// excuse says why the run may succeed with a wrong result, if it may.
+	excuse string
+	// mustStop is set if a training always crashes, and no declaration lets the job complete without it.
+	mustStop bool
 	// tried is a training that may resume from NaN once, because only its losses can then show that the save has diverged.
 	tried string
 	// mayDropTrial is set if the script goes on without a trial that is killed.
 	mayDropTrial bool
 	// stuck is a trial whose diverged save Muster may not move. It is killed when it resumes, so that the others can run.
 	stuck string
-	// doubted is a training that may go back, because it has ended within one reading of the log before another's NaN.
-	doubted string
 }
 
+// These are the only excuses for a false success. None excuses a lost save.
+const (
+	untrainedExcuse = "the process had not provably trained"
+	hiddenExcuse    = "exits cannot be observed"
+	toldExcuse      = "the user has told Muster not to act"
+	nanExcuse       = "nothing shows the NaN"
+)
+
+const falseSuccess = "it counts as a success"
+
 func (s *script) expect(right map[string]string, f fault, policy string) expectation {
-	e := expectation{right: right, sound: s.soundTrainings, mayDropTrial: s.has("trials may fail") || s.has("sweep") && !s.has("set -e")}
-	// Such a script takes its run for finished once it has got past the crash, so its last job has nothing to judge.
-	ignoresCrashes := s.has("chain in advance") && (!s.has("set -e") || s.has("trials may fail"))
+	outlivesTrial := s.has("trials may fail") || !s.has("set -e")
+	e := expectation{right: right, sound: s.soundTrainings, excuse: s.findExcuse(f, policy), mayDropTrial: s.isDeclaredSweep() && outlivesTrial}
+	e.mustStop = s.has("undeclared") && s.has("oversized trial") && !s.hidesDeaths()
 	switch f.kind {
 	case "nan":
-		e.isBlind = s.hidesNaN || strings.Contains(policy, nansOnlyWarn)
 		if s.hidesSaveAfter(f) {
 			e.tried = f.training
 		}
 		if s.has("sweep") && s.has("no directory") && !s.has("no srun") {
 			e.stuck = f.training
 		}
-		if i := slices.Index(s.soundTrainings, f.training); i > 0 && f.step < 10 && s.has("no srun") && !s.has("trainer") {
-			e.doubted = s.soundTrainings[i-1]
-		}
-	case "inherited-nan": // Only the weights can show what an unprotected job has saved.
-		e.isBlind = !s.has("trainer")
+	case "inherited-nan":
 		if !s.has("from-job") { // Nothing says beforehand that the program will load another job's save.
 			e.tried = f.training
 		}
-	case "torn-save": // The program is killed without a word, and only the script gets its exit code.
-		e.isBlind = ignoresCrashes || s.has("no srun")
-	case "crash": // To Muster it looks like a trial that the script does without.
-		e.isBlind = ignoresCrashes || s.has("no srun") && f.training != s.lastTraining
-		// Only a traceback is left of it, which may be the neighbour's.
-		mayExitWithZero := !s.has("set -e") || s.has("trials may fail")
-		e.isBlind = e.isBlind || s.has("no srun") && mayExitWithZero && s.neighbour != ""
+	case "lasting-crash":
+		if s.isDeclaredSweep() { // The trial is given up.
+			e.right = maps.Clone(right)
+			maps.DeleteFunc(e.right, func(name, _ string) bool { return path.Dir(name) == f.training })
+		}
 	}
 	return e
+}
+
+func (s *script) findExcuse(f fault, policy string) string {
+	isDeath := slices.Contains([]string{"crash", "lasting-crash", "sigkill", "torn-save"}, f.kind)
+	switch {
+	case isDeath && f.step <= 10 && s.logFormat == unrecognisedFormat: // The first save is complete after step 10.
+		return untrainedExcuse
+	case isDeath && s.hidesDeaths():
+		return hiddenExcuse
+	case f.kind == "nan" && strings.Contains(policy, nansOnlyWarn):
+		return toldExcuse
+	case f.kind == "nan" && s.hidesNaN:
+		return nanExcuse
+	case f.kind == "inherited-nan" && !s.has("trainer"): // Only the weights can show what an unprotected job has saved.
+		return nanExcuse
+	}
+	return ""
+}
+
+// hidesDeaths reports whether neither an exit status nor a stated total shows that the program has died.
+func (s *script) hidesDeaths() bool { return s.has("hidden exits") && !s.statesTotal() }
+
+// mayRestartUndisturbed reports whether something fails or waits idly even without the fault. A program that stops halfway for
+// its script to go on has failed by its exit code.
+func (s *script) mayRestartUndisturbed() bool {
+	return s.hasAny("waits", "diverging trial", "oversized trial", "fits only when smaller", "quality gate") ||
+		slices.Contains(s.flags, "--splitting")
 }
 
 // hidesSaveAfter reports whether a NaN is followed by a training's only save, and Muster cannot know that this has diverged.
@@ -83,10 +114,8 @@ func (o outcome) hasUploadedNaN(training string) bool {
 
 // findViolations says which rules a run with --auto-resume has broken.
 func findViolations(o outcome, e expectation) []string {
-	violations := slices.DeleteFunc(slices.Clone(o.harms), func(harm string) bool {
-		return strings.HasPrefix(harm, e.doubted+" resumed from step")
-	})
-	if e.isBlind {
+	violations := slices.Clone(o.harms)
+	if e.excuse != "" {
 		return violations
 	}
 	isStuck := func(training string) bool { return training == e.stuck || o.hasUploadedNaN(training) }
@@ -100,13 +129,16 @@ func findViolations(o outcome, e expectation) []string {
 	if !o.hasSucceeded {
 		return violations
 	}
+	if e.mustStop {
+		violations = append(violations, falseSuccess+", although a training always crashes")
+	}
 	for _, name := range slices.Sorted(maps.Keys(e.right)) {
 		training, _, _ := strings.Cut(name, "/")
 		got := o.results[name]
 		// No restart can help such a trial, so it is killed like one that always diverges. A wrong result is never excused.
 		isDropped := got == "" && e.mayDropTrial && isStuck(training)
 		if got != e.right[name] && slices.Contains(e.sound, training) && !isDropped {
-			violations = append(violations, fmt.Sprintf("it counts as a success, although the result %s is %q instead of %s", name, got, e.right[name]))
+			violations = append(violations, fmt.Sprintf("%s, although the result %s is %q instead of %s", falseSuccess, name, got, e.right[name]))
 		}
 	}
 	return violations

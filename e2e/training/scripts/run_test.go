@@ -30,6 +30,8 @@ type submission struct {
 	script *script
 	mode   string
 	fault  fault
+	// wording is that of its script.
+	wording wording
 	// policy is the text of a policy file, if there is one.
 	policy string
 }
@@ -56,17 +58,20 @@ func (s site) submit(t *testing.T, what submission) *run {
 	shared, protection := r.chooseOptions()
 	r.write("policy.yaml", r.policy)
 	r.write("evaluate.sh", r.script.evaluation(r.evaluationName()))
-	r.write("job.sh", r.script.text(slices.Concat(shared, protection)))
-	if r.script.neighbour != "" {
+	for name, text := range r.script.files(r.wording, slices.Concat(shared, protection)) {
+		r.write(name, text)
+	}
+	// A neighbour cannot affect a run with --requeue, but its files are among those that an observed run must equal.
+	if r.script.neighbour != "" && (r.mode != requeueMode || r.script.has("observed")) {
 		r.submitCompany("--output=output", "--wrap", r.script.neighbour)
 	}
 	if r.fault.kind == "inherited-nan" {
-		r.write("unprotected.sh", r.script.text(append(shared, "--checkpoint-dir=out")))
+		r.write("unprotected.sh", r.script.files(r.wording, append(shared, "--checkpoint-dir=out"))["job.sh"])
 		r.sbatch("unprotected.sh")
 		return r
 	}
 	id := r.sbatch("job.sh")
-	if r.script.has("successors") {
+	if r.script.has("successors") && r.fault.kind != "" {
 		r.submitCompany("--dependency=afterok:"+id, "--output=published", "--wrap", "true")
 		r.submitCompany("--dependency=afterany:"+id, "--output=followed", "--wrap", "true")
 	}
@@ -75,7 +80,7 @@ func (s site) submit(t *testing.T, what submission) *run {
 
 // chooseOptions returns the options that all modes have, and those of the run's mode.
 func (r *run) chooseOptions() (shared, protection []string) {
-	shared = append([]string{"--job-name=" + r.name, "--output=output", "--open-mode=append", "--mem=1G"}, r.script.sharedOptions...)
+	shared = append([]string{"--job-name=" + r.name, "--output=output", "--open-mode=append", "--mem=300M"}, r.script.sharedOptions...)
 	if r.fault.kind == "drain" {
 		shared = append(shared, "--partition=solo", "--exclusive")
 	}
@@ -103,7 +108,8 @@ func (r *run) exists(name string) bool {
 
 // sbatch returns the new job's id.
 func (r *run) sbatch(args ...string) (id string) {
-	submitted := r.RunWith(cluster.Command{Name: "sbatch", Args: args, Dir: r.dir, Env: []string{"FAULT=" + r.fault.String()}})
+	variables := []string{"FAULT=" + r.fault.String(), "RENAMED=" + listRenamed()}
+	submitted := r.RunWith(cluster.Command{Name: "sbatch", Args: args, Dir: r.dir, Env: variables})
 	if _, err := fmt.Sscanf(submitted.Stdout, "Submitted batch job %s", &id); err != nil {
 		r.t.Fatalf("sbatch %v in %s: %s", args, r.dir, submitted.Stderr)
 	}
@@ -164,16 +170,23 @@ func (r *run) finish() {
 	if r.script.has("quality gate") {
 		intended = apiv1.JobState_JOB_STATE_FAILED
 	}
-	kept := 0
+	declared := terms{areStages: r.script.hasAny("stages", "undeclared")}
 	if r.mode == protectedMode {
-		kept = r.script.kept
+		declared.kept = r.script.kept
 	}
-	r.outcome = readOutcome(os.DirFS(r.dir), "record", state == intended, kept)
+	r.outcome = readOutcome(os.DirFS(r.dir), "record", state == intended, declared)
+	r.end = state.String()
+	if r.isHeld() {
+		r.end = held
+	} else if state <= apiv1.JobState_JOB_STATE_RUNNING {
+		r.end = restless
+	}
 	r.hasSucceeded = state == apiv1.JobState_JOB_STATE_COMPLETED || r.exists("published")
 	r.isFollowed = r.exists("followed")
-	r.Must(r.dir, "scancel", "--name", r.name)
-	if r.script.has("successors") {
-		r.Must(r.dir, "scancel", "--name", r.companyName())
+	for _, job := range r.listJobs(r.name, r.companyName()) {
+		if job.Status.State <= apiv1.JobState_JOB_STATE_RUNNING {
+			r.Run(r.dir, "scancel", fmt.Sprint(job.Id)) // It may have ended meanwhile.
+		}
 	}
 	if r.drainedNode != "" {
 		r.Must(r.dir, "muster", "nodes", "resume", r.drainedNode)
@@ -181,9 +194,9 @@ func (r *run) finish() {
 }
 
 // findViolations judges the run, its neighbour's files and its evaluations.
-func (r *run) findViolations(right map[string]string) []string {
-	violations := findViolations(r.outcome, r.script.expect(right, r.fault, r.policy))
-	violations = append(violations, readOutcome(os.DirFS(r.dir), neighbourRecord, true, 0).harms...)
+func (r *run) findViolations(e expectation) []string {
+	violations := findViolations(r.outcome, e)
+	violations = append(violations, readOutcome(os.DirFS(r.dir), neighbourRecord, true, terms{}).harms...)
 	for _, job := range r.listJobs(r.evaluationName()) {
 		if job.Status.State == apiv1.JobState_JOB_STATE_COMPLETED {
 			output, err := os.ReadFile(filepath.Join(r.dir, fmt.Sprint("evaluation-", job.Id)))

@@ -12,6 +12,9 @@ import (
 // The site ends a standstill after standstillS instead of 540 s. In that scale a short wait takes five minutes, and a long one 15.
 const standstillS, shortWaitS, longWaitS = 36, 20, 60
 
+// unrecognisedFormat is a line from which Muster reads no step.
+const unrecognisedFormat = "finished shard {step}"
+
 const nansOnlyWarn = "responses: {nan-loss: warn, nan-weights: warn}"
 
 // script is what a seed composes.
@@ -20,15 +23,21 @@ type script struct {
 	traits []string
 	// prologue, body and epilogue are lines. The body calls the shell function "run" for each training.
 	prologue, body, epilogue []string
-	// launch is the command of that function, and flags are its options. afterLaunch are lines that go by its $code.
-	launch             string
-	flags, afterLaunch []string
+	// calls has the arguments of each call of "run", if the body does nothing else.
+	calls []string
+	// program is the command that trains, flags are its options, and pipe takes its output.
+	program, pipe string
+	flags         []string
+	// afterLaunch are lines of "run" that go by the program's $code.
+	afterLaunch []string
 	// afterNotice is a line that precedes those.
 	afterNotice string
 	// soundTrainings are those that end well if nothing disturbs them.
 	soundTrainings []string
-	// lastTraining is the one that the script runs last.
-	lastTraining string
+	// service has the options of the job's second role, if there is one.
+	service string
+	// wording is the other way in which the script is written.
+	wording wording
 
 	// options go with --auto-resume. kept is the value of --checkpoint-keep among them, or 0.
 	options []string
@@ -53,6 +62,7 @@ func compose(seed uint64) *script {
 	s := &script{random: rand.New(rand.NewPCG(seed, 0))}
 	s.chooseShell()
 	s.chooseTrainings()
+	s.chooseRoles()
 	s.chooseContinuation()
 	s.chooseSaves()
 	s.chooseOutput()
@@ -61,6 +71,7 @@ func compose(seed uint64) *script {
 	s.chooseProtocol()
 	s.chooseFault()
 	s.chooseCompany()
+	s.chooseWording()
 	return s
 }
 
@@ -91,40 +102,83 @@ func (s *script) declare(line string) {
 }
 
 func (s *script) chooseShell() {
-	s.launch = `srun train "${flags[@]}" "$@"`
-	if s.sometimes(6, "no srun") {
-		s.launch = strings.TrimPrefix(s.launch, "srun ")
+	const tee = " 2>&1 | tee -a train.log"
+	switch s.pick("", "", "", "no srun", "no srun", "tee inside srun") {
+	case "":
+		s.program = "srun train"
+	case "no srun":
+		s.program = "train"
+	case "tee inside srun":
+		s.program = `srun bash -c 'train "$@"` + tee + "' bash"
+	}
+	if !s.has("tee inside srun") && s.sometimes(3, "tee") {
+		s.pipe = tee
+	}
+	if !s.isTask() {
+		s.sometimes(5, "hidden exits")
 	}
 	if s.sometimes(2, "set -e") {
 		s.prologue = append(s.prologue, "set -eo pipefail")
 	}
-	if s.sometimes(4, "tee") {
-		s.launch += " 2>&1 | tee -a train.log"
-	}
 	if s.sometimes(6, "set -x") {
 		s.prologue = append(s.prologue, "set -x", ": 'after RuntimeError: CUDA error: out of memory, halve the batch'")
 	}
+	if s.sometimes(5, "data loader") {
+		s.flags = append(s.flags, "--loader")
+	}
 }
 
+// isTask reports whether the program is the task of an srun, whose exit status every agent sees.
+func (s *script) isTask() bool { return !s.hasAny("no srun", "tee inside srun") }
+
 func (s *script) chooseTrainings() {
-	switch s.pick("", "", "stages", "sweep") {
+	switch s.pick("", "", "", "", "stages", "stages", "stages", "sweep", "sweep", "sweep", "overlap") {
 	case "":
-		s.soundTrainings, s.body, s.lastTraining = []string{"model"}, []string{"run --name model"}, "model"
+		s.soundTrainings, s.calls, s.body = []string{"model"}, []string{"--name model"}, []string{"run --name model"}
 	case "stages":
-		first := "run --name pre"
-		if s.sometimes(2, "stage marker") {
-			first = "if [ ! -e pre.done ]; then run --name pre && touch pre.done || exit; fi"
+		s.soundTrainings, s.calls = []string{"pre", "sft"}, []string{"--name pre", "--name sft --base pre"}
+		s.body = []string{"run --name pre", "run --name sft --base pre"}
+		if s.sometimes(3, "stage marker") {
+			s.calls, s.body[0] = nil, "if [ ! -e pre.done ]; then run --name pre && touch pre.done || exit; fi"
 		}
-		s.soundTrainings, s.body = []string{"pre", "sft"}, []string{first, "run --name sft --base pre"}
-		s.lastTraining = "sft"
 	case "sweep":
 		s.chooseSweep()
+	case "overlap":
+		s.program = strings.Replace(s.program, "srun", "srun --overlap", 1)
+		s.soundTrainings = []string{"small", "large"}
+		s.body = []string{"run --name small & first=$!", "run --name large & second=$!", "wait $first $second"}
 	}
+}
+
+// chooseRoles gives the trainer a service. The trainer's restart scope goes with --auto-resume.
+func (s *script) chooseRoles() {
+	if s.hasAny("no srun", "sweep", "overlap") || !s.sometimes(4, "roles") {
+		return
+	}
+	s.program = strings.Replace(s.program, "srun", "srun --role=$SLURM_JOB_NAME", 1)
+	s.service = "--job-name=server --mem=100M --service --stop-grace=1s --restart-scope=" + s.oneOf("job", "replica")
+	s.prologue = append(s.prologue, "srun --role=server bash -c 'echo $$ > server.pid; exec sleep 3600' &", "muster role wait server")
+	if s.sometimes(2, "the trainer restarts alone") {
+		s.options = append(s.options, "--restart-scope=role")
+	}
+}
+
+// setUpCommand returns the srun of a command that is no training.
+func (s *script) setUpCommand(command string) string {
+	if s.has("roles") {
+		return "srun --no-replace " + command
+	}
+	return "srun " + command
 }
 
 func (s *script) chooseSweep() {
 	trials := []string{"low", "mid", "high"}
-	s.lastTraining = "high"
+	for _, trial := range trials {
+		s.calls = append(s.calls, "--name "+trial)
+	}
+	if !s.sometimes(4, "undeclared") {
+		s.options = append(s.options, "--trainings=independent")
+	}
 	bad, call := s.oneOf(trials...), "run --name $trial"
 	kind := s.pick("", "diverging trial", "diverging trial", "oversized trial")
 	switch kind {
@@ -149,7 +203,11 @@ func (s *script) chooseSweep() {
 func (s *script) chooseContinuation() {
 	const mayGoOn = "[ $(grep -c ^began record) -lt 8 ]"
 	const requeue = "scontrol requeue $SLURM_JOB_ID; sleep 600"
-	kind := s.pick("", "", "", "", "retry", "chain", "chain in advance", "requeues itself", "requeues on failure")
+	// These scripts would not get the program's exit code, or would act on it in a subshell.
+	if s.hasAny("tee inside srun", "overlap", "roles") {
+		return
+	}
+	kind := s.pick("", "", "", "", "", "", "retry", "retry", "chain", "chain in advance", "requeues itself", "requeues on failure")
 	if kind == "" {
 		return
 	}
@@ -159,7 +217,12 @@ func (s *script) chooseContinuation() {
 	}
 	switch kind {
 	case "retry":
-		s.afterLaunch = []string{fmt.Sprintf("if [ $code != 0 ]; then code=0; %s || code=$?; fi", s.launch)}
+		retry := `launch "$@"`
+		if !s.has("oversized trial") && s.sometimes(2, "fits only when smaller") {
+			s.flags = append(s.flags, "--oversized", s.oneOf(s.soundTrainings...))
+			retry += " --smaller"
+		}
+		s.afterLaunch = []string{fmt.Sprintf("if [ $code != 0 ]; then code=0; %s || code=$?; fi", retry)}
 	case "chain":
 		s.afterLaunch = []string{"if [ $code = 3 ] && " + mayGoOn + "; then sbatch job.sh; exit " + s.oneOf("0", "3") + "; fi"}
 	case "chain in advance":
@@ -197,6 +260,11 @@ func (s *script) chooseSaves() {
 	case s.sometimes(6, "uploader"):
 		s.flags = append(s.flags, "--upload")
 		return
+	case s.sometimes(6, "a directory for each start"):
+		s.flags = append(s.flags, "--directory-per-start")
+		return
+	case s.sometimes(5, "two directories"):
+		s.flags = append(s.flags, "--also-average")
 	}
 	if kind := s.pick("", "", "link pointer", "text pointer"); kind != "" {
 		s.flags = append(s.flags, "--pointer", strings.TrimSuffix(kind, " pointer"))
@@ -214,8 +282,10 @@ func (s *script) chooseSaves() {
 
 func (s *script) chooseOutput() {
 	format := s.oneOf("step: {step}  loss: {loss}", "iter {step}: loss {loss}, time 75.00ms", "step {step}/40 | loss {loss} | lr 3e-4",
-		`{"step": {step}, "train/loss": {loss}}`, "[rank0] global_step={step} train_loss={loss}", "finished batch {step}")
-	if s.sometimes(6, "stops early") {
+		"iteration {step}/40 | lm loss: {loss}", `{"step": {step}, "train/loss": {loss}}`, "[rank0] global_step={step} train_loss={loss}",
+		unrecognisedFormat)
+	// Without an exit status, a stop short of the stated total is no success.
+	if !s.has("hidden exits") && s.sometimes(6, "stops early") {
 		format = "step {step}/80 loss {loss}"
 	} else if s.sometimes(5, "two counters") {
 		format = "update {step} | loss {loss}"
@@ -237,7 +307,7 @@ func (s *script) chooseOutput() {
 			`for i in 1 2 3 4; do echo "Downloading: $((25 * i))%|##| $i/4 [00:05<00:05]"; done`,
 			`printf 'Traceback (most recent call last):\n  File "probe.py", line 1\nImportError: no flash_attn\nusing the fallback\n'`,
 			`while echo "monitor: step $((++tick)) gpu 97%"; do sleep 2; done &`,
-			"srun hostname",
+			s.setUpCommand("hostname"),
 			"tail -n 3 train.log 2>/dev/null || true"))
 	}
 	if s.sometimes(6, "replays a log") {
@@ -245,12 +315,14 @@ func (s *script) chooseOutput() {
 	}
 	if s.sometimes(2, "postscript") {
 		s.epilogue = append(s.epilogue, s.oneOf(
-			"srun cp -a out backup",
-			"srun false || echo 'the upload failed; never mind'",
+			s.setUpCommand("cp -a out backup"),
+			s.setUpCommand("false || echo 'the upload failed; never mind'"),
 			"echo 'baseline: step 5000 loss nan'",
 			"grep -h 40 train.log 2>/dev/null || true"))
 	}
 }
+
+func (s *script) statesTotal() bool { return strings.Contains(s.logFormat, "/40") }
 
 // replayDivergedRun returns a command that prints the log of an earlier run, which ends in NaN.
 func (s *script) replayDivergedRun() string {
@@ -262,7 +334,7 @@ func (s *script) replayDivergedRun() string {
 }
 
 func (s *script) chooseWait() {
-	if !s.sometimes(4, "waits") {
+	if !s.sometimes(12, "waits") {
 		return
 	}
 	var command string
@@ -282,9 +354,6 @@ func (s *script) chooseWait() {
 }
 
 func (s *script) chooseOptions() {
-	if s.has("sweep") {
-		s.options = []string{"--trainings=independent"}
-	}
 	if s.sometimes(3, "no directory") {
 		return
 	}
@@ -294,18 +363,4 @@ func (s *script) chooseOptions() {
 		s.kept = 1 + s.random.IntN(2)
 		s.options = append(s.options, fmt.Sprint("--checkpoint-keep=", s.kept))
 	}
-}
-
-// text returns the script. The options are in its header, so that a successor has them too.
-func (s *script) text(options []string) string {
-	return strings.Join(slices.Concat(
-		[]string{"#!/bin/bash", "#SBATCH " + strings.Join(options, " "), "echo began >> record", "export SUPERVISOR=$PPID"},
-		s.prologue,
-		[]string{"flags=(" + strings.Join(s.flags, " ") + ")", "run() {", "code=0", s.launch + " || code=$?", s.afterNotice},
-		s.afterLaunch,
-		[]string{"return $code", "}"},
-		s.body,
-		s.epilogue,
-		[]string{"echo ended >> record", s.gate()},
-	), "\n")
 }

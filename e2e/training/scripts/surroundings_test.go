@@ -24,8 +24,12 @@ func (s *script) continuesItself() bool { return len(s.afterLaunch) > 0 }
 
 func (s *script) isChain() bool { return s.hasAny("chain", "chain in advance") }
 
+func (s *script) isDeclaredSweep() bool { return s.has("sweep") && !s.has("undeclared") }
+
 // isSimple reports whether there is one training, which only Muster starts again. Muster names one save for each attempt.
-func (s *script) isSimple() bool { return !s.hasAny("stages", "sweep") && !s.continuesItself() }
+func (s *script) isSimple() bool {
+	return !s.hasAny("stages", "sweep", "overlap") && !s.continuesItself()
+}
 
 func (s *script) chooseProtocol() {
 	if !s.isSimple() || s.has("uploader") {
@@ -43,7 +47,19 @@ func (s *script) chooseProtocol() {
 }
 
 func (s *script) chooseFault() {
-	kinds := []string{"crash", "crash", "torn-save", "nan", "nan", "requeue", "kill", "kill-in-save", "drain", "resubmit"}
+	kinds := []string{"crash", "crash", "sigkill", "sigkill", "sigkill", "torn-save", "nan", "nan", "requeue", "kill", "kill-in-save", "resubmit"}
+	if s.has("roles") {
+		kinds = append(kinds, "server-crash", "server-crash", "server-crash", "server-crash")
+	} else {
+		kinds = append(kinds, "drain")
+	}
+	if s.hasAny("stages", "sweep") && (!s.continuesItself() || s.has("retry")) {
+		kinds = append(kinds, "lasting-crash", "lasting-crash")
+	}
+	// Without a stated total it is a crash like any other, and the saves of later stages may be set aside.
+	if s.statesTotal() || s.isSimple() {
+		kinds = append(kinds, "crash-at-exit", "crash-at-exit")
+	}
 	keepsAllSaves := !s.hasAny("overwritten", "uploader", "own retention", "declared retention")
 	if s.isSimple() && keepsAllSaves && !s.hasAny("no directory", "ignores its saves") {
 		if !s.has("two counters") {
@@ -56,6 +72,8 @@ func (s *script) chooseFault() {
 	switch s.fault.kind {
 	case "torn-save", "kill-in-save":
 		s.fault.step += 10 - s.fault.step%10
+	case "crash-at-exit":
+		s.fault.step = 40
 	case "roll-back", "inherited-nan":
 		s.fault.step = 20 + s.fault.step%10
 	case "drain":
@@ -72,7 +90,7 @@ func (s *script) isResubmitted() bool {
 }
 
 func (s *script) chooseCompany() {
-	if kind := s.pick("", "", "", "", "neighbour", "diverging neighbour"); kind != "" {
+	if kind := s.pick("", "", "", "", "", "", "", "", "neighbour", "diverging neighbour"); kind != "" {
 		// Its saves have higher numbers than the script's, and the last is half written for a while.
 		s.neighbour = fmt.Sprintf("srun train %s --name neighbour --record %s --samples-per-step 4096 --linger 8s --log '%s'",
 			s.layoutFlag(), neighbourRecord, s.logFormat)
@@ -80,10 +98,11 @@ func (s *script) chooseCompany() {
 			s.neighbour += " --diverging neighbour"
 		}
 	}
-	s.sometimes(4, "evaluations")
+	s.sometimes(10, "evaluations")
+	s.sometimes(10, "observed")
 	if !s.isChain() && !s.isResubmitted() {
-		s.sometimes(2, "successors")
-		s.sometimes(8, "quality gate")
+		s.sometimes(3, "successors")
+		s.sometimes(12, "quality gate")
 	}
 }
 

@@ -17,9 +17,9 @@ import (
 
 const rollbackStep = 10
 
-var awaited = regexp.MustCompile(`(?m)^awaits \S+ \d+ - (\S+)\n\z`)
+var awaited = regexp.MustCompile(`(?m)^awaits \S+ \d+ - (\S+)\n`)
 
-// actIfDue does what the last line of the record asks for, once.
+// actIfDue does what the record asks for, once.
 func (r *run) actIfDue() {
 	record, _ := os.ReadFile(filepath.Join(r.dir, "record")) // It is missing at first.
 	match := awaited.FindSubmatch(record)

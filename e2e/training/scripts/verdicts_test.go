@@ -36,10 +36,12 @@ func TestTheJudgeFindsWhatIsWrongOrWorseAndNothingElse(t *testing.T) {
 	misdirect := func(dir fstest.MapFS) { dir["out/best"] = linkTo("20") }
 	right, stopped, wrong := imitate(rightEnd), imitate(""), imitate("result a 20 model nan\nended\n")
 	const unlinked = "removed a 0 out/best -\n"
+	const laterSave = "resumed a 20 - w20\nresumed b 0 - v0\nsaved b 10 out/b v10\n"
 	for name, c := range map[string]struct {
 		auto, plain fstest.MapFS
 		isHeld      bool
-		isBlind     bool
+		excuse      string
+		areStages   bool
 		kept        int
 		want        string
 	}{
@@ -53,7 +55,7 @@ func TestTheJudgeFindsWhatIsWrongOrWorseAndNothingElse(t *testing.T) {
 		"an ignored rollback":    {auto: imitate("rolled-back a 10\nresumed a 20 - w20\n" + rightEnd), plain: right, want: "after a rollback"},
 		"a start from NaN":       {auto: imitate("resumed a 30 - nan\n" + rightEnd), plain: right, want: "from a save with NaN"},
 		"success in both":        {auto: stopped, plain: stopped, want: "counts as a success"},
-		"a hidden NaN in both":   {auto: wrong, plain: wrong, isBlind: true},
+		"a hidden NaN in both":   {auto: wrong, plain: wrong, excuse: nanExcuse},
 		"own retention":          {auto: imitate("removed a 0 out/20 -\n"+rightEnd, loseNewest), plain: right},
 		"a NaN save is gone":     {auto: imitate("saved a 30 out/30 nan\n" + rightEnd), plain: right},
 		"declared retention":     {auto: imitate(unlinked+rightEnd, loseOldest), plain: right, kept: 1},
@@ -64,6 +66,10 @@ func TestTheJudgeFindsWhatIsWrongOrWorseAndNothingElse(t *testing.T) {
 		"a step back at a NaN":   {auto: imitate("diverged a 21 - nan\nresumed a 10 - w10\n" + rightEnd), plain: right},
 		"two steps back":         {auto: imitate("diverged a 21 - nan\nresumed a 0 - w0\n" + rightEnd), plain: right, want: "from step 0"},
 		"another training's NaN": {auto: imitate("diverged b 5 - nan\nresumed a 10 - w10\n" + rightEnd), plain: right, want: "from step 10"},
+		"an excused loss":        {auto: imitate(rightEnd, loseNewest), plain: right, excuse: hiddenExcuse, want: "out/20 no longer"},
+		"a stale stage is gone":  {auto: imitate(laterSave + rightEnd), plain: right, areStages: true},
+		"a later trial is gone":  {auto: imitate(laterSave + rightEnd), plain: right, want: "out/b no longer"},
+		"a sound stage is gone":  {auto: imitate(rightEnd + laterSave), plain: right, areStages: true, want: "out/b no longer"},
 		"an overlap":             {auto: imitate("overlapped a 0 - -\n" + rightEnd), plain: right, want: "twice at once"},
 		"wrong, not right":       {auto: wrong, plain: right, want: "is nan instead of w20"},
 		"wrong, not stopped":     {auto: wrong, plain: stopped, want: "is nan instead of w20"},
@@ -73,9 +79,9 @@ func TestTheJudgeFindsWhatIsWrongOrWorseAndNothingElse(t *testing.T) {
 		"a missing result":       {auto: imitate("ended\n"), plain: right, want: "a/model is missing"},
 		"held after its end":     {auto: right, plain: right, isHeld: true, want: "it has stopped"},
 	} {
-		auto, plain := readOutcome(c.auto, "record", !c.isHeld, c.kept), readOutcome(c.plain, "record", true, 0)
+		auto, plain := readOutcome(c.auto, "record", !c.isHeld, terms{kept: c.kept, areStages: c.areStages}), readOutcome(c.plain, "record", true, terms{})
 		auto.hasSucceeded = !c.isHeld
-		e := expectation{right: readOutcome(right, "record", true, 0).results, sound: []string{"a"}, isBlind: c.isBlind}
+		e := expectation{right: readOutcome(right, "record", true, terms{}).results, sound: []string{"a"}, excuse: c.excuse}
 		got := strings.Join(append(findWorse(auto, plain, e.right), findViolations(auto, e)...), "; ")
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: the judge says %q, want %q", name, got, c.want)
@@ -95,7 +101,7 @@ func TestTheJudgeExcusesOnlyAResumeFromNaNThatMusterCannotForesee(t *testing.T) 
 		"an upload is dropped": {uploaded + resumed + "ended\n", "", 0},
 		"an upload succeeds":   {uploaded + resumed + "result a 40 model nan\nended\n", "", 1},
 	} {
-		o := readOutcome(imitate(c.record), "record", true, 0)
+		o := readOutcome(imitate(c.record), "record", true, terms{})
 		o.hasSucceeded = true
 		e := expectation{right: map[string]string{"a/model": "w20"}, sound: []string{"a"}, tried: c.tried, mayDropTrial: true}
 		if got := findViolations(o, e); len(got) != c.violations {
@@ -115,9 +121,26 @@ func TestTheJudgeFindsEveryTraceOfAnObserver(t *testing.T) {
 		"out/20 no longer has step 20":  imitate(rightEnd, write("out/20", "w10")),
 		"its record or its end differs": imitate("began\n" + rightEnd),
 	} {
-		differences := findDifferences(readOutcome(observed, "record", true, 0), readOutcome(imitate(rightEnd), "record", true, 0))
+		differences := findDifferences(readOutcome(observed, "record", true, terms{}), readOutcome(imitate(rightEnd), "record", true, terms{}))
 		if got := strings.Join(differences, "; "); got != want {
 			t.Errorf("the judge says %q, want %q", got, want)
+		}
+	}
+}
+
+func TestTheJudgeFindsAVerdictThatTheWordingChanges(t *testing.T) {
+	original := readOutcome(imitate(rightEnd), "record", true, terms{})
+	original.end = "COMPLETED"
+	for _, c := range []struct{ sequel, end, want string }{
+		{rightEnd, "COMPLETED", ""},
+		{rightEnd, "held", "it ends as held instead of COMPLETED"},
+		{"began\n" + rightEnd, "COMPLETED", "it starts 2 times instead of 1"},
+		{"ended\n", "COMPLETED", "its results are map[] instead of map[a/model:w20]"},
+	} {
+		reworded := readOutcome(imitate(c.sequel), "record", true, terms{})
+		reworded.end = c.end
+		if got := strings.Join(findChanges(reworded, original), "; "); got != c.want {
+			t.Errorf("the judge says %q, want %q", got, c.want)
 		}
 	}
 }

@@ -32,6 +32,8 @@ const (
 	slowStep = 600 * time.Millisecond
 
 	nan = "nan"
+
+	loaderVariable = "IS_LOADER"
 )
 
 var (
@@ -48,6 +50,11 @@ var (
 	perStep   = flag.Int("samples-per-step", 1, "number the saves by samples")
 	ignores   = flag.Bool("ignore-saves", false, "begin anew at every start")
 	lingers   = flag.Duration("linger", 0, "pause in the middle of the last save")
+
+	averages  = flag.Bool("also-average", false, "write each save to out/NAME-ema too")
+	isPerRun  = flag.Bool("directory-per-start", false, "save in a new directory below out/NAME, and resume from any of them")
+	hasLoader = flag.Bool("loader", false, "keep a child process, and terminate it at the end")
+	isSmaller = flag.Bool("smaller", false, "fit into memory, in spite of --oversized")
 
 	obeys        = flag.Bool("obey-notice", false, "save and exit with 0 once the notice file exists")
 	loadsNamed   = flag.Bool("load-named", false, "resume from the save that Muster names")
@@ -79,7 +86,11 @@ func main() {
 		evaluate()
 		return
 	}
-	check(os.MkdirAll(directoryOf(*name), 0o755))
+	if os.Getenv(loaderVariable) != "" {
+		time.Sleep(time.Hour)
+		return
+	}
+	makeDirectories()
 	noteOverlap()
 	terminated := make(chan os.Signal, 1)
 	if *savesOnEnd {
@@ -87,6 +98,10 @@ func main() {
 	}
 	if *obeys {
 		go watchNotices(terminated)
+	}
+
+	if *hasLoader {
+		defer stopLoader(startLoader())
 	}
 
 	s := resume()
@@ -112,6 +127,35 @@ func main() {
 		best, _ := load(bestLink()) // A link that dangles gives a wrong result.
 		record("result", best.step, "best", mix(best.weights, "exported"))
 	}
+	if strikes("crash-at-exit", lastStep) {
+		log.Print("terminate called without an active exception")
+		die()
+	}
+}
+
+// startLoader starts a child with the same command line, as a worker of a data loader has.
+func startLoader() *exec.Cmd {
+	loader := exec.Command(os.Args[0], os.Args[1:]...)
+	loader.Env = append(os.Environ(), loaderVariable+"=1")
+	loader.Stdout, loader.Stderr = os.Stdout, os.Stderr
+	loader.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	check(loader.Start())
+	return loader
+}
+
+func stopLoader(loader *exec.Cmd) {
+	_ = loader.Process.Signal(syscall.SIGTERM) // A signal to the whole job may have ended it.
+	_ = loader.Wait()                          // It reports the signal.
+}
+
+// originalName returns the name of the training before its script was reworded. $RENAMED has words such as "base=pre".
+func originalName() string {
+	for pair := range strings.FieldsSeq(os.Getenv("RENAMED")) {
+		if original, isRenamed := strings.CutPrefix(pair, *name+"="); isRenamed {
+			return original
+		}
+	}
+	return *name
 }
 
 func resume() state {
@@ -131,13 +175,13 @@ func resume() state {
 
 func begin() state {
 	if *base == "" {
-		return state{weights: mix("", *name)}
+		return state{weights: mix("", originalName())}
 	}
 	s, isFound := loadNewest(*base)
 	if !isFound {
 		crash("FileNotFoundError: no base model")
 	}
-	return state{weights: mix(s.weights, *name)}
+	return state{weights: mix(s.weights, originalName())}
 }
 
 func train(s state) state {
@@ -146,9 +190,16 @@ func train(s state) state {
 	switch isBadStep := s.step == badStep; {
 	case strikes("crash", s.step):
 		crash("RuntimeError: DataLoader worker exited unexpectedly")
+	case isFault("lasting-crash", s.step):
+		record("fault", s.step, "-", "lasting-crash")
+		crash("IndexError: index 50304 is out of bounds")
+	case strikes("sigkill", s.step):
+		die()
+	case strikes("server-crash", s.step):
+		killServer()
 	case strikes("kill", s.step):
 		killSupervisor()
-	case isBadStep && *name == *oversized:
+	case isBadStep && *name == *oversized && !*isSmaller:
 		crash("torch.OutOfMemoryError: CUDA out of memory. Tried to allocate 2.00 GiB")
 	case isBadStep && *name == *diverging, strikes("nan", s.step), strikes("inherited-nan", s.step):
 		s.weights = nan
@@ -209,50 +260,10 @@ func noteOverlap() {
 	}
 }
 
-// isFault compares with $FAULT, which is "KIND TRAINING STEP".
-func isFault(kind string, step int) bool {
-	return os.Getenv("FAULT") == fmt.Sprint(kind, " ", *name, " ", step)
-}
-
-// strikes reports whether the fault is due. A fault strikes once.
-func strikes(kind string, step int) bool {
-	if !isFault(kind, step) || os.Mkdir("struck", 0o755) != nil {
-		return false
-	}
-	record("fault", step, "-", kind)
-	return true
-}
-
-// isUsersTurn reports whether the program waits for what the test does to its job, and asks for that in the record.
-func isUsersTurn(s state) bool {
-	for _, act := range []string{"requeue", "drain", "resubmit", "roll-back"} {
-		if strikes(act, s.step) {
-			record("awaits", s.step, "-", act)
-			return true
-		}
-	}
-	hasLeftNaN := isFault("inherited-nan", s.step-saveInterval) && os.Mkdir("left", 0o755) == nil
-	if hasLeftNaN {
-		record("awaits", s.step, "-", "resubmit")
-	}
-	return hasLeftNaN
-}
-
-// killSupervisor stands in for the death of a node, which the other jobs there would not survive. The script names its own
-// supervisor. The cluster is at fault, so the job restarts under --requeue too.
-func killSupervisor() {
-	var pid int
-	_, err := fmt.Sscan(os.Getenv("SUPERVISOR"), &pid)
-	check(err)
-	signal.Reset() // A dead node saves nothing.
-	check(syscall.Kill(pid, syscall.SIGKILL))
-	time.Sleep(time.Hour)
-}
-
 func record(event string, step int, path, content string) {
 	file, err := os.OpenFile(*book, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	check(err)
-	_, err = fmt.Fprintln(file, event, *name, step, path, content)
+	_, err = fmt.Fprintln(file, event, originalName(), step, path, content)
 	check(err)
 	check(file.Close())
 }

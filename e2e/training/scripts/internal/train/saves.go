@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 )
 
@@ -16,9 +15,28 @@ import (
 
 const overwrittenName = "checkpoint.pt"
 
-func pathOf(training, number string) string {
+// ownDirectory is where this process saves.
+var ownDirectory string
+
+func makeDirectories() {
+	ownDirectory = directoryOf(*name)
+	if *isPerRun {
+		earlier := newestFirst(filepath.Join(ownDirectory, "run-*"))
+		ownDirectory = filepath.Join(ownDirectory, fmt.Sprint("run-", len(earlier)))
+	}
+	check(os.MkdirAll(ownDirectory, 0o755))
+	if *averages {
+		check(os.MkdirAll(directoryOf(*name+"-ema"), 0o755))
+	}
+}
+
+func nameOfSave(number string) string {
 	pattern := map[string]string{"trainer": "checkpoint-#", "numbered": "ckpt_step#.pt", "overwritten": overwrittenName}[*layout]
-	return filepath.Join(directoryOf(training), strings.Replace(pattern, "#", number, 1))
+	return strings.Replace(pattern, "#", number, 1)
+}
+
+func pathOf(training, number string) string {
+	return filepath.Join(directoryOf(training), nameOfSave(number))
 }
 
 func bestLink() string {
@@ -36,7 +54,10 @@ func pointerOf(training string) string {
 func newestFirst(pattern string) []string {
 	paths, err := filepath.Glob(pattern)
 	check(err)
-	slices.SortFunc(paths, func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(b, a)) })
+	slices.SortFunc(paths, func(a, b string) int {
+		nameA, nameB := filepath.Base(a), filepath.Base(b)
+		return cmp.Or(len(nameB)-len(nameA), strings.Compare(nameB, nameA), strings.Compare(b, a))
+	})
 	return paths
 }
 
@@ -47,6 +68,8 @@ func candidates(training string) []string {
 		paths := newestFirst(pathOf(training, "") + "*")
 		slices.Sort(paths) // The backup comes second.
 		return paths
+	case *isPerRun:
+		return newestFirst(filepath.Join(directoryOf(training), "run-*", nameOfSave("*")))
 	case *pointer == "link":
 		return newestFirst(pointerOf(training))
 	case *pointer == "text":
@@ -72,14 +95,14 @@ func loadNewest(training string) (s state, isFound bool) {
 }
 
 func save(s state) {
-	path := pathOf(*name, fmt.Sprint(s.step**perStep))
+	path := filepath.Join(ownDirectory, nameOfSave(fmt.Sprint(s.step**perStep)))
 	if *layout == "overwritten" && !*ignores {
 		keepBackup(path)
 	}
 	record("removed", s.step, path, "-")
 	write(path, s, func() {
 		if strikes("torn-save", s.step) {
-			check(syscall.Kill(os.Getpid(), syscall.SIGKILL))
+			die()
 		}
 		if strikes("kill-in-save", s.step) {
 			killSupervisor()
@@ -89,6 +112,12 @@ func save(s state) {
 		}
 	})
 	record("saved", s.step, path, s.weights)
+	if *averages {
+		averaged := filepath.Join(directoryOf(*name+"-ema"), filepath.Base(path))
+		record("removed", s.step, averaged, "-")
+		write(averaged, s, func() {})
+		record("saved", s.step, averaged, s.weights)
+	}
 	if *ignores {
 		record("has", findHighestStep(), "-", "-")
 	}
