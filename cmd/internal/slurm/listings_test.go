@@ -145,14 +145,7 @@ func TestPendingReasonsCarrySlurmsDetails(t *testing.T) {
 	for i, test := range []struct{ resources, reason, message, want string }{
 		{"", "REQ_NODE_NOT_AVAIL", "", "ReqNodeNotAvail, UnavailableNodes:n[3-4]"},
 		{`node_list:["n1","n4"]`, "REQ_NODE_NOT_AVAIL", "", "ReqNodeNotAvail, UnavailableNodes:n4"},
-		{"", "RESOURCES", "none is free now, 2 are reserved (maint, from tomorrow)", "ReqNodeNotAvail, May be reserved for other job"},
 		{"", "RESOURCES", "none is free now", "Resources"},
-		{"", "ASSOCIATION_LIMIT", "needs 4 GPUs; account lab may have 12 GPUs at a time; 11 GPUs in use", "AssocGrpGRES"},
-		{"", "ASSOCIATION_LIMIT", "needs 1 job; user ann in account lab may have 1 job at a time; 1 job in use", "AssocMaxJobsLimit"},
-		{"", "ASSOCIATION_LIMIT", "needs 9 CPU-hours; account lab may use 5 CPU-hours in total; 0 used", "AssocGrpCPUMinutesLimit"},
-		{"", "QOS_LIMIT", "needs 2 CPUs; user ann in qos low may have 1 CPU at a time; 0 CPUs in use, and job 3 comes first", "QOSMaxCpuPerUserLimit"},
-		{"", "QOS_LIMIT", "needs 2 nodes; account lab in qos low may have 3 nodes at a time; 2 nodes in use", "MaxNodePerAccount"},
-		{"", "QOS_LIMIT", "qos low allows 2 nodes for a job, and this one would have 4", "QOSMaxNodePerJobLimit"},
 		{"", "QOS_LIMIT", "a message of a later release", "QOSResourceLimit"},
 	} {
 		addListedJob(t, c, fmt.Sprintf(`id:%d spec{resources{%s}} status{state:JOB_STATE_PENDING partition:"main" reason:WAIT_REASON_%s sentence:%q}`,
@@ -171,6 +164,8 @@ func TestPendingReasonsFollowTheStoredCodesWhateverTheMessage(t *testing.T) {
 	for i, test := range []struct{ reason, obstacle, want string }{
 		{"RESOURCES", "kind:KIND_RESERVATION", "ReqNodeNotAvail, May be reserved for other job"},
 		{"ASSOCIATION_LIMIT", "kind:KIND_TOTAL_LIMIT resource:RESOURCE_GPU_TIME", "AssocGrpGRESMinutes"},
+		{"ASSOCIATION_LIMIT", "kind:KIND_USER_LIMIT resource:RESOURCE_JOBS", "AssocMaxJobsLimit"},
+		{"QOS_LIMIT", "kind:KIND_JOB_LIMIT resource:RESOURCE_NODES", "QOSMaxNodePerJobLimit"},
 		{"ASSOCIATION_LIMIT", "kind:KIND_JOB_LIMIT resource:RESOURCE_CPUS", "AssocMaxCpuPerJobLimit"},
 		{"QOS_LIMIT", "kind:KIND_USER_LIMIT resource:RESOURCE_GPUS", "QOSMaxGRESPerUser"},
 		{"QOS_LIMIT", "kind:KIND_ACCOUNT_LIMIT resource:RESOURCE_MEMORY", "MaxMemoryPerAccount"},

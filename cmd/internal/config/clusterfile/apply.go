@@ -2,11 +2,9 @@ package clusterfile
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
-	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/muster-hpc/muster/fsm/clusterconfig"
@@ -17,21 +15,9 @@ import (
 	"github.com/muster-hpc/muster/rpc/errdetail"
 )
 
-// ErrOldController means that the answering controller has no ConfigurationService.
-var ErrOldController = errors.New(`a controller is too old for cluster files; upgrade the controllers, or use "muster cluster configure" and sacctmgr`)
-
-// Fetch reads a cluster's configuration and accounts.
-func Fetch(ctx context.Context, service apiv1connect.ConfigurationServiceClient) (*apiv1.GetConfigurationResponse, error) {
-	cluster, err := service.GetConfiguration(ctx, &apiv1.GetConfigurationRequest{})
-	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return nil, ErrOldController
-	}
-	return cluster, err
-}
-
 // Apply makes a cluster match the file without removing anything.
 func (f *File) Apply(ctx context.Context, service apiv1connect.ConfigurationServiceClient) error {
-	cluster, err := Fetch(ctx, service)
+	cluster, err := service.GetConfiguration(ctx, &apiv1.GetConfigurationRequest{})
 	if err != nil {
 		return err
 	}
@@ -48,9 +34,6 @@ func (p *Plan) Send(ctx context.Context, service apiv1connect.ConfigurationServi
 	request := p.Request()
 	request.RequestId, request.DryRun = client.NewRequestID(), dryRun
 	response, err := service.ApplyConfiguration(ctx, request)
-	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return nil, ErrOldController
-	}
 	if err != nil {
 		return nil, p.file.LocateError(err)
 	}
@@ -90,9 +73,6 @@ func (f *File) CheckVersion(cluster *apiv1.GetConfigurationResponse, version *ap
 
 // ExpectedRevision returns the revision that a versioned file may replace as a whole. A stale file passes if it changes nothing.
 func (f *File) ExpectedRevision(cluster *apiv1.GetConfigurationResponse) (*apiv1.Revision, error) {
-	if cluster.ConfigurationRevision == nil { // An old controller does not tell its revision, but it compares it.
-		return f.Version, nil
-	}
 	wanted := contentOf(&apiv1.GetConfigurationResponse{Configuration: configurationOf(f.content)})
 	current := contentOf(&apiv1.GetConfigurationResponse{Configuration: cluster.Configuration})
 	if proto.Equal(wanted, current) {

@@ -135,8 +135,7 @@ func (p *ReservationPlan) Send(ctx context.Context, dryRun bool) (warnings []str
 	for i, request := range p.requests {
 		request.RequestId, request.ValidateOnly = client.NewRequestID(), dryRun
 		response, err := p.service.ChangeReservation(ctx, request)
-		// A refusal says nothing if a change that the dry run has left out would free the nodes or add the account. Controllers
-		// before 0.12.0 refuse to check a removal.
+		// A refusal says nothing if a change that the dry run has left out would free the nodes or add the account.
 		mayDependOnOthers = mayDependOnOthers || request.GetRemove() != ""
 		if dryRun && mayDependOnOthers && errdetail.Of(err) != nil {
 			continue

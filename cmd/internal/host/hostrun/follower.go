@@ -91,7 +91,7 @@ func (f *fileFollower) compare(ctx context.Context, version fileVersion) error {
 		return err
 	}
 	defer api.Close()
-	cluster, err := clusterfile.Fetch(ctx, api.Configuration())
+	cluster, err := api.Configuration().GetConfiguration(ctx, &apiv1.GetConfigurationRequest{})
 	if err != nil {
 		return err
 	}

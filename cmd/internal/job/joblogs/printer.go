@@ -31,11 +31,6 @@ const (
 // ErrNotStarted says that the step has not started, or never did.
 var ErrNotStarted = errors.New("the step has not started")
 
-// IsUnsupported reports whether an error means that the controllers or the job's agents are too old. The nodes serve output directly then.
-func IsUnsupported(err error) bool {
-	return connect.CodeOf(err) == connect.CodeUnimplemented || errdetail.Reason(err) == rpc.ReasonLogAgentTooOld
-}
-
 // Printer prints the output of one step, attempt after attempt.
 type Printer struct {
 	// Logs is the controllers' service.

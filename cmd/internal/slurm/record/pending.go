@@ -85,8 +85,7 @@ const nodesUnavailable = "ReqNodeNotAvail"
 
 // waitsForReservedNodes reports whether an advance reservation closes free nodes to the job.
 func waitsForReservedNodes(status *apiv1.JobStatus) bool {
-	kind, _ := obstacleOf(status)
-	return kind == apiv1.Obstacle_KIND_RESERVATION
+	return status.GetObstacle().GetKind() == apiv1.Obstacle_KIND_RESERVATION
 }
 
 // WaitsForSharedNodes reports whether only the lack of nodes, or other jobs, keep a job without a reservation pending.

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect/v2"
-
 	"github.com/muster-hpc/muster/cmd/internal/slurm/partition"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
@@ -37,9 +35,6 @@ func (c *call) reviseConfiguration(ctx context.Context, edit func(*apiv1.Configu
 		})
 		return err
 	})
-	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return errors.New("the controllers are too old for changes by PartitionName; use `muster cluster configure`")
-	}
 	if errdetail.Reason(err) != "" {
 		return errors.New(c.s.Sentence(err))
 	}

@@ -2,7 +2,7 @@ package slurmtest
 
 import "github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 
-// Configuration implements session.Cluster. The fake cluster does not serve it, like an old controller.
+// Configuration implements session.Cluster. The fake cluster does not serve it.
 func (c *Cluster) Configuration() apiv1connect.ConfigurationServiceClient {
 	return apiv1connect.NewConfigurationServiceClient(c.connect())
 }

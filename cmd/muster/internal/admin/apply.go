@@ -102,7 +102,7 @@ func applyFile(ctx context.Context, a *cli.App, o applyOptions) error {
 }
 
 func applyToCluster(ctx context.Context, a *cli.App, api *client.Client, file *clusterfile.File, o applyOptions) error {
-	cluster, err := clusterfile.Fetch(ctx, api.Configuration())
+	cluster, err := api.Configuration().GetConfiguration(ctx, &apiv1.GetConfigurationRequest{})
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -19,7 +18,7 @@ func exportCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "export", Short: "Print partitions, pools, QOS, accounts and settings as a file for \"muster apply\"", Args: cli.NoArguments,
 		RunE: a.Connected(func(ctx context.Context, api *client.Client, _ []string) error {
-			cluster, err := clusterfile.Fetch(ctx, api.Configuration())
+			cluster, err := api.Configuration().GetConfiguration(ctx, &apiv1.GetConfigurationRequest{})
 			if err != nil {
 				return err
 			}
@@ -38,27 +37,15 @@ func exportCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-// fetchConfiguration also works with controllers that have no ConfigurationService; then the answer has no revision.
-func fetchConfiguration(ctx context.Context, api *client.Client) (*apiv1.GetConfigurationResponse, error) {
-	cluster, err := clusterfile.Fetch(ctx, api.Configuration())
-	if !errors.Is(err, clusterfile.ErrOldController) {
-		return cluster, err
-	}
-	answer, err := api.Cluster().GetCluster(ctx, &apiv1.GetClusterRequest{})
-	return &apiv1.GetConfigurationResponse{Configuration: answer.GetConfiguration()}, err
-}
-
 func configurationCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "configuration", Short: "Print the configuration as JSON, in the format that \"configure\" reads", Args: cli.NoArguments,
 		RunE: a.Connected(func(ctx context.Context, api *client.Client, _ []string) error {
-			cluster, err := fetchConfiguration(ctx, api)
+			cluster, err := api.Configuration().GetConfiguration(ctx, &apiv1.GetConfigurationRequest{})
 			if err != nil {
 				return err
 			}
-			if cluster.ConfigurationRevision != nil {
-				cluster.Configuration.Version = clusterconfig.FormatRevision(cluster.ConfigurationRevision)
-			}
+			cluster.Configuration.Version = clusterconfig.FormatRevision(cluster.ConfigurationRevision)
 			return a.PrintJSON(cluster.Configuration)
 		}),
 	}
@@ -95,7 +82,7 @@ func replaceConfiguration(ctx context.Context, a *cli.App, path string, force bo
 func sendConfiguration(ctx context.Context, a *cli.App, api *client.Client, file *clusterfile.File, configuration *apiv1.Configuration, force bool) error {
 	request := &apiv1.ConfigureRequest{RequestId: client.NewRequestID(), Configuration: configuration}
 	if file.Version != nil && !force {
-		cluster, err := fetchConfiguration(ctx, api)
+		cluster, err := api.Configuration().GetConfiguration(ctx, &apiv1.GetConfigurationRequest{})
 		if err != nil {
 			return err
 		}

@@ -2,12 +2,10 @@ package backups
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 
-	"connectrpc.com/connect/v2"
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
@@ -93,7 +91,7 @@ func createBackup(ctx context.Context, a *cli.App, c *client.Client, target stor
 	defer content.Close()
 	archive, err := target.Save(ctx, content)
 	if err != nil {
-		return explainOldControllers(err)
+		return err
 	}
 	recordBackup(ctx, a, c, archive)
 	if !archive.Header.HasCAKey {
@@ -129,15 +127,6 @@ func recordBackup(ctx context.Context, a *cli.App, c *client.Client, archive sto
 	if err == nil && status.Recipient != "" && status.Recipient != archive.Header.Recipient {
 		fmt.Fprintln(a.ErrOut, "muster: warning: the backup is encrypted with the given key, which is not the cluster's recovery key")
 	}
-}
-
-// explainOldControllers rewords the answer of a controller that has no backup service.
-func explainOldControllers(err error) error {
-	if err != nil && connect.CodeOf(err) == connect.CodeUnimplemented {
-		return errors.New("the controller runs a release without backups: finish the upgrade first; " +
-			"`muster backup create --key-file` works as soon as one controller is upgraded")
-	}
-	return err
 }
 
 const backupVerifyHelp = `Check a backup, or the newest backup in a directory or under an S3 prefix. This needs no running cluster.

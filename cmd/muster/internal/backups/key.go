@@ -190,7 +190,7 @@ func storeRecoveryKey(ctx context.Context, a *cli.App, key *backup.RecoveryKey, 
 	return a.WithClient(ctx, func(c *client.Client) error {
 		status, err := c.Backups().GetBackupStatus(ctx, &apiv1.GetBackupStatusRequest{})
 		if err != nil {
-			return explainOldControllers(err)
+			return err
 		}
 		old := status.Recipient
 		if old == key.Recipient() {

@@ -111,7 +111,7 @@ func parseBackupInterval(text string) (uint32, error) {
 func getBackupStatus(ctx context.Context, a *cli.App) (status *apiv1.GetBackupStatusResponse, err error) {
 	err = a.WithClient(ctx, func(api *client.Client) error {
 		status, err = api.Backups().GetBackupStatus(ctx, &apiv1.GetBackupStatusRequest{})
-		return explainOldControllers(err)
+		return err
 	})
 	return status, err
 }
@@ -130,7 +130,7 @@ func changeBackupSchedule(ctx context.Context, a *cli.App, c *client.Client, cha
 		Change:    &apiv1.ChangeBackupsRequest_Schedule{Schedule: change},
 	})
 	if err != nil {
-		return explainOldControllers(err)
+		return err
 	}
 	status, err := awaitBackupOutcomes(ctx, c)
 	if err != nil {

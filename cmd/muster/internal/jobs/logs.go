@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"strings"
 
@@ -13,14 +12,12 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/job/joblogs"
 	"github.com/muster-hpc/muster/cmd/internal/job/launch"
 	"github.com/muster-hpc/muster/cmd/internal/job/recovery"
-	"github.com/muster-hpc/muster/cmd/internal/job/wholelines"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	"github.com/muster-hpc/muster/cmd/muster/internal/jobselect"
 	"github.com/muster-hpc/muster/proto/indexes"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -117,7 +114,7 @@ func printLogs(ctx context.Context, a *cli.App, c *client.Client, r logRequest) 
 		return (&roleLogs{logRequest: r, jobs: c.Jobs(), template: *printer}).print(ctx, answer)
 	}
 	if !r.follow {
-		return printOnce(ctx, a, c, r, printer)
+		return printOnce(ctx, c, r, printer)
 	}
 	only := r.attempt != 0
 	if r.attempt == 0 {
@@ -197,8 +194,6 @@ func followAttempt(ctx context.Context, a *cli.App, c *client.Client, r logReque
 	}
 	err := printer.Follow(ctx, r.attempt)
 	switch {
-	case joblogs.IsUnsupported(err):
-		return followOnNodes(ctx, a, c, r)
 	case errors.Is(err, joblogs.ErrNotStarted):
 		return nil
 	case errdetail.Reason(err) == rpc.ReasonLogUnavailable:
@@ -224,82 +219,13 @@ func followOnNodes(ctx context.Context, a *cli.App, c *client.Client, r logReque
 }
 
 // printOnce prints what is there now.
-func printOnce(ctx context.Context, a *cli.App, c *client.Client, r logRequest, printer *joblogs.Printer) error {
+func printOnce(ctx context.Context, c *client.Client, r logRequest, printer *joblogs.Printer) error {
 	err := printer.Print(ctx, r.attempt)
 	switch {
-	case joblogs.IsUnsupported(err):
-		return readFromNodes(ctx, a, c, r)
 	case errors.Is(err, joblogs.ErrNotStarted):
 		_, err = c.Jobs().GetStep(ctx, &apiv1.GetStepRequest{JobId: r.job, StepId: r.step, Attempt: r.attempt})
 	case errdetail.Of(err).GetSubject() == "rank":
 		return cli.Usagef("%s", errdetail.Sentence(err))
 	}
 	return err
-}
-
-// readFromNodes is printOnce for controllers and agents that are too old for it.
-func readFromNodes(ctx context.Context, a *cli.App, c *client.Client, r logRequest) error {
-	answer, err := c.Jobs().GetStep(ctx, &apiv1.GetStepRequest{JobId: r.job, StepId: r.step, Attempt: r.attempt})
-	if err != nil {
-		return err
-	}
-	first := uint32(0)
-	for _, share := range answer.Shares {
-		ranks := first
-		first += share.Tasks
-		if r.rank >= 0 && (uint32(r.rank) < ranks || uint32(r.rank) >= first) && answer.Step.Spec.GetTaskOptions().GetDistribution() != "cyclic" {
-			continue
-		}
-		if err := readNode(ctx, a, c, r, answer.Step.Attempt, share); err != nil {
-			return err
-		}
-	}
-	if r.rank >= int64(first) {
-		return cli.Usagef("step %s has %d tasks: there is no rank %d", describe.StepName(answer.Step), first, r.rank)
-	}
-	return nil
-}
-
-// readNode prints what one node has. Its spool is read from the beginning to its present end.
-func readNode(ctx context.Context, a *cli.App, c *client.Client, r logRequest, attempt uint32, share *apiv1.NodeShare) error {
-	in := &nodev1.ReadOutputRequest{JobId: r.job, StepId: r.step, Attempt: attempt}
-	if r.rank >= 0 {
-		in.Ranks = []uint32{uint32(r.rank)}
-	}
-	if share.AgentAddress == "" {
-		return fmt.Errorf("the output was on node %s, which was removed from the cluster", share.Node)
-	}
-	stream, err := c.Node(share.AgentAddress).ReadOutput(ctx, in)
-	if err != nil {
-		return fmt.Errorf("read the output on %s: %w", share.Node, err)
-	}
-	defer stream.Close()
-	have := map[[2]uint32]uint64{} // by rank and stream
-	var writeErr error
-	lines := wholelines.New(a.Out, a.ErrOut, func(from wholelines.Source, data []byte) {
-		to := a.Out
-		if from.IsStderr {
-			to = a.ErrOut
-		}
-		if _, err := to.Write(data); err != nil {
-			writeErr = fmt.Errorf("write the output of rank %d: %w", from.Rank, err)
-		}
-	})
-	for writeErr == nil {
-		piece, err := stream.Receive()
-		if err != nil {
-			lines.Flush()
-			if errors.Is(err, io.EOF) {
-				break
-			}
-			return fmt.Errorf("read the output on %s: %w", share.Node, err)
-		}
-		at := [2]uint32{piece.Rank, uint32(piece.Stream)}
-		if piece.Offset > have[at] {
-			fmt.Fprintf(a.ErrOut, "muster: task %d: %d bytes of output are missing: the spool keeps only the tail of output that was already read\n", piece.Rank, piece.Offset-have[at])
-		}
-		have[at] = max(have[at], piece.Offset+uint64(len(piece.Data)))
-		lines.Write(wholelines.Source{Rank: piece.Rank, IsStderr: piece.Stream == nodev1.OutputStream_OUTPUT_STREAM_STDERR}, piece.Data)
-	}
-	return writeErr
 }

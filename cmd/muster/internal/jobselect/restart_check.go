@@ -28,7 +28,7 @@ func CheckRestart(ctx context.Context, a *cli.App, plan apiv1connect.PlanService
 	case err != nil:
 		fmt.Fprintf(a.ErrOut, unknown, id, notation.Printable(errdetail.Sentence(err)))
 	case check == nil:
-		fmt.Fprintf(a.ErrOut, unknown, id, "it has just stopped, or the leading controller is older than 0.12.0")
+		fmt.Fprintf(a.ErrOut, unknown, id, "it has just stopped")
 	case check.CauseMessage == "":
 	case isForced:
 		fmt.Fprintf(a.ErrOut, "muster: warning: job %d will not start again: %s\n", id, notation.Printable(check.CauseMessage+"; "+check.RemedyMessage))

@@ -3,7 +3,6 @@ package nodes
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"connectrpc.com/connect/v2"
 	"github.com/spf13/cobra"
 
 	"github.com/muster-hpc/muster/cmd/internal/config"
@@ -57,17 +55,10 @@ func PoolsCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-func explainPoolError(err error) error {
-	if connect.CodeOf(err) == connect.CodeUnimplemented {
-		return errors.New("a controller is too old for node pools; upgrade the controllers")
-	}
-	return err
-}
-
 func listPools(ctx context.Context, a *cli.App, api *client.Client) error {
 	answer, err := api.Pools().ListPools(ctx, &apiv1.ListPoolsRequest{})
 	if err != nil {
-		return explainPoolError(err)
+		return err
 	}
 	if a.JSON {
 		return a.PrintJSON(answer)
@@ -109,7 +100,7 @@ func resumeMachines(ctx context.Context, a *cli.App, api *client.Client, names [
 		RequestId: client.NewRequestID(), Names: names, Action: apiv1.PowerAction_POWER_ACTION_RESUME_MACHINES,
 	})
 	if err != nil {
-		return explainPoolError(err)
+		return err
 	}
 	return a.ReportChange(answer, answer.Refusals, func() {
 		if len(answer.Refusals) == 0 {
@@ -174,7 +165,7 @@ func changePower(ctx context.Context, a *cli.App, api *client.Client, names []st
 	before, _ := api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: names})
 	answer, err := api.Pools().PowerNodes(ctx, &apiv1.PowerNodesRequest{RequestId: client.NewRequestID(), Names: names, Action: action})
 	if err != nil {
-		return explainPoolError(err)
+		return err
 	}
 	return a.ReportChange(answer, answer.Refusals, func() {
 		after, _ := api.Cluster().ListNodes(ctx, &apiv1.ListNodesRequest{Names: names})
