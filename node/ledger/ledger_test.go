@@ -317,10 +317,10 @@ func TestRetentionRemovesWhatTheControllersNamedAsItWas(t *testing.T) {
 		pass(31 * time.Second)
 		w.expect("a@0 b@1 c@2 d@3")
 		k.Tend(ctx, attempt(1, true, func(a *Attempt) {
-			a.Order.Prunable = []*apiv1.Checkpoint{
+			a.Order.Retention = &nodev1.DesiredRetention{Prunable: []*apiv1.Checkpoint{
 				{Path: "/ckpt/a", ManifestHash: "a"}, {Path: "/ckpt/b", ManifestHash: "written over since"},
 				{Path: "/ckpt/../etc", ManifestHash: ""}, {Path: "/other/c", ManifestHash: ""},
-			}
+			}}
 		}))
 		pass(time.Minute)
 		if !slices.Equal(w.removed, []string{"/ckpt/a"}) {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-hpc/muster/checkpoint"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 )
@@ -74,29 +73,9 @@ func (b *book) reconsiderKept() {
 // removable returns what the controllers name, as far as it is still what they mean.
 func (b *book) removable(a Attempt) []*apiv1.Checkpoint {
 	named := a.Order.GetRetention().GetPrunable()
-	if a.Order.GetRetention() == nil {
-		named = b.certainlyOwn(a, a.Order.GetPrunable())
-	}
 	return slices.DeleteFunc(slices.Clone(named), func(c *apiv1.Checkpoint) bool {
 		seen, isThere := b.before[c.GetPath()]
 		return !isThere || seen.hash != c.GetManifestHash() || !below(c.GetPath(), a.Directories)
-	})
-}
-
-// certainlyOwn leaves out what another job may have written. It is for controllers that take everything in a declared directory for the job's.
-func (b *book) certainlyOwn(a Attempt, named []*apiv1.Checkpoint) []*apiv1.Checkpoint {
-	if len(named) == 0 {
-		return nil
-	}
-	doubtful := map[string]bool{}
-	for i, shared := range checkpoint.MayBeShared(a.Order.GetJob(), b.found) {
-		doubtful[b.found[i].GetPath()] = shared
-	}
-	started := a.Order.GetJob().GetStatus().GetStartTime()
-	return slices.DeleteFunc(slices.Clone(named), func(c *apiv1.Checkpoint) bool {
-		// The agent knows only when this attempt started, so it cannot tell an earlier attempt's saves from an earlier job's.
-		isOlder := started != nil && c.GetModifyTime().AsTime().Before(started.AsTime())
-		return doubtful[c.GetPath()] || (isOlder && !a.options().GetAcceptOlder())
 	})
 }
 

@@ -17,22 +17,6 @@ func declaring(a *Attempt) {
 	a.Order.Job.Spec.Checkpoint = &apiv1.CheckpointOptions{Directories: a.Directories, Keep: 1}
 }
 
-func TestWithOlderControllersNothingIsRemovedWhereRunsShareADirectory(t *testing.T) {
-	inTime(t, func(ctx context.Context, w *world) {
-		w.save("/ckpt/a/step1", 1, complete, "1")
-		w.save("/ckpt/a/step2", 2, complete, "2")
-		w.save("/ckpt/b/step3", 3, complete, "3")
-		w.keeper().Tend(ctx, attempt(1, true, func(a *Attempt) {
-			declaring(a)
-			a.Order.Prunable = []*apiv1.Checkpoint{w.files["/ckpt/a/step1"].Entry()}
-		}))
-		pass(time.Minute)
-		if len(w.removed) > 0 {
-			t.Errorf("removed %q", w.removed)
-		}
-	})
-}
-
 func TestAnotherElementsAndAnotherUsersCheckpointsAreNotReported(t *testing.T) {
 	inTime(t, func(ctx context.Context, w *world) {
 		w.save("/ckpt/run1/step1", 1, complete, "1")

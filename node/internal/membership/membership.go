@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -70,19 +69,12 @@ func CompareRevisions(a, b *apiv1.Revision) int {
 	)
 }
 
-// CheckCluster refuses an admission by another cluster. Controllers too old to send a cluster id are recognized by their member ids.
+// CheckCluster refuses an admission by another cluster.
 func (m *Membership) CheckCluster(res *nodev1.JoinResponse) error {
-	record, id := m.Record(), res.GetPosition().GetClusterId()
-	isKnown := func(member *apiv1.Member) bool { return slices.Contains(record.GetMemberIds(), member.GetId()) }
-	switch {
-	case record.GetId() == "" || id == record.GetId():
-		return nil
-	case id != "":
+	if own, id := m.Record().GetId(), res.GetPosition().GetClusterId(); own != "" && id != own {
 		return fmt.Errorf("it belongs to cluster %s (id %s)", res.GetClusterName(), id)
-	case slices.ContainsFunc(res.GetMembers(), isKnown):
-		return nil
 	}
-	return fmt.Errorf("its cluster %s has none of the controllers that this node knows", res.GetClusterName())
+	return nil
 }
 
 // MarkForeign records that another cluster answers at an address. If that is so at every address, it returns an error with the remedy.
@@ -164,16 +156,8 @@ func (m *Membership) isRecordBehindPosition() bool {
 
 // replaceRecord rebuilds the record from the current position and addresses. m.mu is held.
 func (m *Membership) replaceRecord(res Response) {
-	memberIDs := m.record.GetMemberIds()
-	if len(res.Members) > 0 {
-		memberIDs = nil
-		for _, member := range res.Members {
-			memberIDs = append(memberIDs, member.GetId())
-		}
-		slices.Sort(memberIDs)
-	}
 	m.record = &nodev1.ClusterRecord{
-		Id: m.position.GetClusterId(), Name: res.ClusterName, Controllers: m.addresses, MemberIds: memberIDs,
+		Id: m.position.GetClusterId(), Name: res.ClusterName, Controllers: m.addresses,
 		RestoredIncarnation: max(m.record.GetRestoredIncarnation(), m.position.GetRestoredIncarnation()),
 		LastNodeNumber:      max(m.record.GetLastNodeNumber(), m.position.GetLastNodeNumber()),
 	}

@@ -42,10 +42,9 @@ func TestTheClusterAndItsNewestPositionSurviveARestart(t *testing.T) {
 		res      *nodev1.JoinResponse
 		accepted bool
 	}{
-		"the same id":            {&nodev1.JoinResponse{Position: positionAt("own", 1)}, true},
-		"another id":             {&nodev1.JoinResponse{Position: positionAt("other", 1), Members: members}, false},
-		"no id, a known member":  {&nodev1.JoinResponse{Members: members[1:]}, true},
-		"no id, no known member": {&nodev1.JoinResponse{Members: []*apiv1.Member{{Id: "z"}}}, false},
+		"the same id": {&nodev1.JoinResponse{Position: positionAt("own", 1)}, true},
+		"another id":  {&nodev1.JoinResponse{Position: positionAt("other", 1), Members: members}, false},
+		"no id":       {&nodev1.JoinResponse{Members: members}, false},
 	} {
 		if err := m.CheckCluster(c.res); (err == nil) != c.accepted {
 			t.Errorf("%s: %v", name, err)
