@@ -29,8 +29,7 @@ func TestRetentionDeletesNothingOlderThanARestore(t *testing.T) {
 		}
 	}
 	countPrunable := func() int {
-		order := Desired(c.members[0].View(), 1)[0]
-		return len(order.Prunable) + len(order.Retention.GetPrunable())
+		return len(Desired(c.members[0].View(), 1)[0].Retention.GetPrunable())
 	}
 	if countPrunable() == 0 {
 		t.Fatal("retention removes nothing even without a restore")

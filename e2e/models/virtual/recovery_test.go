@@ -219,7 +219,7 @@ func (m *machine) attend() {
 		case nodev1.WorkState_WORK_STATE_PREPARED:
 			m.look(a, o)
 		case nodev1.WorkState_WORK_STATE_RUNNING:
-			for _, c := range o.Prunable {
+			for _, c := range o.Retention.GetPrunable() {
 				if f := m.s.fileAt(a.job, c.Path); f != nil && f.hash == c.ManifestHash && !f.gone {
 					m.s.checkRemoval(a, f)
 					f.gone, f.whole = true, false

@@ -5,8 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"connectrpc.com/connect/v2"
-
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
@@ -90,9 +88,6 @@ func askAgent(ctx context.Context, agents Agents, node *apiv1.Node) (loads map[u
 		return nil, "the node is down"
 	}
 	answer, err := agents.ReadGpuLoad(ctx, node.Spec.GetAgentAddress())
-	if err != nil && connect.CodeOf(err) == connect.CodeUnimplemented {
-		return nil, "the node's agent is too old to report GPU use; upgrade it"
-	}
 	if err != nil {
 		return nil, "the node's agent does not answer"
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -18,12 +17,9 @@ import (
 type agentsByAddress struct{}
 
 func (agentsByAddress) ReadGpuLoad(ctx context.Context, address string) (*nodev1.ReadGpuLoadResponse, error) {
-	switch address {
-	case "n2":
+	if address == "n2" {
 		<-ctx.Done()
 		return nil, ctx.Err()
-	case "n3":
-		return nil, connect.NewError(connect.CodeUnimplemented, "no such procedure")
 	}
 	answer := &nodev1.ReadGpuLoadResponse{}
 	for number := range uint32(4) {
@@ -53,7 +49,7 @@ func TestOnlyTheAttemptsOwnGPUsAreReported(t *testing.T) {
 
 func TestANodeWithoutAnAnswerDoesNotFailTheOthers(t *testing.T) {
 	nodes := Read(t.Context(), agentsByAddress{}, findNode, placementOn(1, 2, 3), 0).Nodes
-	if nodes[0].Error != "" || !strings.Contains(nodes[1].Error, "does not answer") || !strings.Contains(nodes[2].Error, "too old") {
+	if nodes[0].Error != "" || !strings.Contains(nodes[1].Error, "does not answer") || nodes[2].Error != "" {
 		t.Errorf("got %v", nodes)
 	}
 	if gpus := nodes[1].Gpus; len(gpus) != 2 || gpus[0].UtilizationPercent != nil {

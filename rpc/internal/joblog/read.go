@@ -87,7 +87,7 @@ func askNode(ctx context.Context, agents Agents, node *apiv1.Node, request *node
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
 	piece, err := agents.ReadTaskLog(ctx, node.Spec.AgentAddress, request)
-	isAgentAway := err != nil && errdetail.Of(err) == nil && !isTooOld(err)
+	isAgentAway := err != nil && errdetail.Of(err) == nil
 	if isAgentAway && node.Spec.KeeperAddress != "" {
 		// A lease keeper listens only while its agent is away, so its absence would hide why the agent cannot be reached.
 		if kept, keeperErr := agents.ReadTaskLog(ctx, node.Spec.KeeperAddress, request); keeperErr == nil || errdetail.Of(keeperErr) != nil {
@@ -115,24 +115,16 @@ func substitutes(view *fsm.View, stream Stream, home uint32) []*apiv1.Node {
 	return nodes
 }
 
-func isTooOld(err error) bool { return connect.CodeOf(err) == connect.CodeUnimplemented }
-
 func describeFailure(node string, err error) string {
-	switch {
-	case isTooOld(err):
-		return node + ": its agent is too old to read output for controllers"
-	case errdetail.Of(err) == nil:
+	if errdetail.Of(err) == nil {
 		return node + ": its agent does not answer"
 	}
 	return node + ": " + errdetail.Sentence(err)
 }
 
 func refuseUnavailable(request *nodev1.ReadTaskLogRequest, step *apiv1.Step, home string, homeErr error, failures []string) error {
-	code, reason := connect.CodeFailedPrecondition, rpc.ReasonLogUnavailable
-	switch {
-	case isTooOld(homeErr):
-		reason = rpc.ReasonLogAgentTooOld
-	case errdetail.Of(homeErr) == nil && !fsm.StepEnded(step.State):
+	code := connect.CodeFailedPrecondition
+	if errdetail.Of(homeErr) == nil && !fsm.StepEnded(step.State) {
 		code = connect.CodeUnavailable // the agent comes back, or the step ends
 	}
 	causes := strings.Join(failures, "; ")
@@ -142,7 +134,7 @@ func refuseUnavailable(request *nodev1.ReadTaskLogRequest, step *apiv1.Step, hom
 		message = fmt.Sprintf("the output of job %d went to the spool of node %s and cannot be read (%s); to keep output, write it to a file with --output",
 			request.JobId, home, causes)
 	}
-	return rpc.Refuse(code, reason, fmt.Sprintf("job %d", request.JobId), message)
+	return rpc.Refuse(code, rpc.ReasonLogUnavailable, fmt.Sprintf("job %d", request.JobId), message)
 }
 
 // Respond turns an agent's piece into the answer for a client. isFinal says that nothing was written after the piece was read.

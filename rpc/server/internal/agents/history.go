@@ -51,9 +51,6 @@ func (s *Service) checkOnLeader(ctx context.Context, request *peerv1.CheckHistor
 		},
 		func(ctx context.Context, leader core.PeerClient) error {
 			_, err := leader.CheckHistory(ctx, request)
-			if connect.CodeOf(err) == connect.CodeUnimplemented {
-				return nil // the leader is older
-			}
 			return err
 		})
 }

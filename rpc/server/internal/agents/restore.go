@@ -48,17 +48,10 @@ func (s *Service) ReportInventory(ctx context.Context, request *peerv1.ReportInv
 
 // passInventory gives the leader the inventory in a Sync.
 func (s *Service) passInventory(ctx context.Context, view *fsm.View, sync *nodev1.SyncRequest) {
-	restore := records.LastRestore(view)
-	if restore == nil {
+	if sync.Inventory == nil || records.LastRestore(view) == nil {
 		return
 	}
 	request := &peerv1.ReportInventoryRequest{Node: sync.Node, Inventory: sync.Inventory}
-	if sync.Position == nil && restore.SettleTime == nil {
-		request.Inventory = inventoryOfOldAgent(restore, sync.Actual)
-	}
-	if request.Inventory == nil {
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
 	defer cancel()
 	err := s.core.OnLeader(ctx, "the inventory of a node", func(error) bool { return false },
@@ -73,17 +66,6 @@ func (s *Service) passInventory(ctx context.Context, view *fsm.View, sync *nodev
 	if err != nil {
 		s.core.Log.Debug("could not pass a node's inventory to the leader", "node", rpc.PrincipalOf(ctx).Name, "error", err)
 	}
-}
-
-// inventoryOfOldAgent stands in for an agent that sends none. It names what runs, and says nothing of the past.
-func inventoryOfOldAgent(restore *logv1.Restore, actual []*nodev1.ActualAttempt) *logv1.Inventory {
-	inventory := &logv1.Inventory{Incarnation: restore.Incarnation}
-	for _, a := range actual {
-		if a.State == nodev1.WorkState_WORK_STATE_RUNNING || a.State == nodev1.WorkState_WORK_STATE_ENDING {
-			inventory.Live = append(inventory.Live, &logv1.LiveAttempt{Attempt: &logv1.PastAttempt{JobId: a.JobId, Fence: a.Fence}})
-		}
-	}
-	return inventory
 }
 
 // After a restore is settled, an agent keeps the work from before it that no order names, and reports it for adoption.
@@ -130,40 +112,4 @@ func (h *hold) confirmsEndOfLateWork(view *fsm.View) bool {
 	return slices.ContainsFunc(h.request.Reports, func(report *logv1.TaskReport) bool {
 		return report.GetAttemptReaped() != nil && report.Fence.GetIncarnation() < records.LastRestore(view).GetIncarnation()
 	})
-}
-
-// ordersEndingLostWork returns the orders for an agent that knows no positions, and so does not itself end the work that a rollback
-// has lost: that work is ordered to end, and new work is left out until it is gone. It returns nil if the agent has no such work.
-// The Sync that reports the last of it reaped still lists it, and is answered with the complete orders.
-func (h *hold) ordersEndingLostWork(view *fsm.View) []*nodev1.DesiredAttempt {
-	isEarlier := func(a *nodev1.ActualAttempt) bool { return a.Fence.GetIncarnation() < view.Incarnation() }
-	if h.request.Position != nil || view.Incarnation() <= 1 || records.OpenRestore(view) != nil || !slices.ContainsFunc(h.request.Actual, isEarlier) {
-		return nil
-	}
-	orders := desired.Attempts(view, h.request.Node, h.service.gangs)
-	var ends []*nodev1.DesiredAttempt
-	stillRuns := false
-	for _, actual := range h.request.Actual {
-		if !isEarlier(actual) || slices.ContainsFunc(orders, func(o *nodev1.DesiredAttempt) bool { return isOrderFor(o, actual) }) {
-			continue
-		}
-		stillRuns = stillRuns || actual.State != nodev1.WorkState_WORK_STATE_ENDED
-		ends = append(ends, &nodev1.DesiredAttempt{
-			Job: &apiv1.Job{Id: actual.JobId}, Fence: actual.Fence, Want: nodev1.WorkState_WORK_STATE_ENDED,
-			KillGraceS: view.Settings().GetKillGraceS(), EndSentence: "The controllers' state was rolled back and has no record of this job.",
-		})
-	}
-	if len(ends) == 0 {
-		return nil
-	}
-	if stillRuns {
-		orders = slices.DeleteFunc(orders, func(o *nodev1.DesiredAttempt) bool {
-			return !slices.ContainsFunc(h.request.Actual, func(a *nodev1.ActualAttempt) bool { return isOrderFor(o, a) })
-		})
-	}
-	return append(orders, ends...)
-}
-
-func isOrderFor(order *nodev1.DesiredAttempt, actual *nodev1.ActualAttempt) bool {
-	return order.Job.GetId() == actual.JobId && proto.Equal(order.Fence, actual.Fence)
 }

@@ -294,9 +294,7 @@ func (h *hold) answer(view *fsm.View) *nodev1.SyncResponse {
 	response.ReleasedJobs = releasedJobs(view, view.Node(h.request.Node), h.request.LocalDirJobs)
 	response.Position, response.Restore = fsm.PositionOf(view), records.OpenRestore(view)
 	settings := view.Settings()
-	if orders := h.ordersEndingLostWork(view); orders != nil {
-		response.Desired, response.Settings = orders, settings
-	} else if ends := h.endsOfLateWork(view); len(ends) > 0 || h.news(view) || h.confirmsEndOfLateWork(view) {
+	if ends := h.endsOfLateWork(view); len(ends) > 0 || h.news(view) || h.confirmsEndOfLateWork(view) {
 		response.Desired = append(desired.Attempts(view, h.request.Node, h.service.gangs), ends...)
 		response.Settings = settings
 	} else {

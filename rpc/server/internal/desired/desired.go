@@ -23,9 +23,6 @@ import (
 	"github.com/muster-hpc/muster/proto/suspension"
 )
 
-// maxCandidates bounds the candidates for removal in DesiredAttempt.prunable, as the protocol says.
-const maxCandidates = 8
-
 // desiredView is the part of a view that a node's orders are made of.
 type desiredView interface {
 	Job(id uint32) *apiv1.Job

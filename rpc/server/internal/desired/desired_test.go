@@ -256,20 +256,20 @@ func TestTheFirstNodeLooksAfterTheWholeAttempt(t *testing.T) {
 		v.ledger = append(v.ledger, &apiv1.Checkpoint{Step: step, Path: fmt.Sprint("/c/", step), Verdict: apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE})
 	}
 	v.attempts[1].Progress = &apiv1.Progress{Step: 4}
-	if got := desired(v, 1, nil)[0]; len(got.Prunable) != 0 || got.Progress != nil {
+	if got := desired(v, 1, nil)[0]; len(got.Retention.GetPrunable()) != 0 || got.Progress != nil {
 		t.Errorf("nobody asked for that: %v", got)
 	}
 	v.job.Spec.Checkpoint = &apiv1.CheckpointOptions{Keep: 3}
 	v.job.Spec.Recovery = &apiv1.RecoveryPolicy{Hang: &apiv1.HangDetection{}}
-	if got := desired(v, 1, nil)[0]; len(got.Prunable) != 2 || got.Prunable[0].Path != "/c/0" || got.Progress.GetStep() != 4 {
+	if got := desired(v, 1, nil)[0]; len(got.Retention.GetPrunable()) != 2 || got.Retention.GetPrunable()[0].Path != "/c/0" || got.Progress.GetStep() != 4 {
 		t.Errorf("got %v", got)
 	}
-	if got := desired(v, 2, nil)[0]; len(got.Prunable) != 0 || got.Progress != nil {
+	if got := desired(v, 2, nil)[0]; len(got.Retention.GetPrunable()) != 0 || got.Progress != nil {
 		t.Errorf("the second node looks too: %v", got)
 	}
 	v.attempts[1].State = apiv1.AttemptState_ATTEMPT_STATE_ENDING
-	if got := desired(v, 1, nil)[0]; len(got.Prunable) != 0 {
-		t.Errorf("removed while it ends: %v", got.Prunable)
+	if got := desired(v, 1, nil)[0]; len(got.Retention.GetPrunable()) != 0 {
+		t.Errorf("removed while it ends: %v", got.Retention.GetPrunable())
 	}
 }
 

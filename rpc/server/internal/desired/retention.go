@@ -7,7 +7,6 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/records"
-	"github.com/muster-hpc/muster/proto/frameworks"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -42,8 +41,6 @@ func orderRetention(view desiredView, d *nodev1.DesiredAttempt, attempt *apiv1.A
 		prunable = withoutGroupsResumePoints(view, d, prunable)
 	}
 	d.Retention.Prunable = prunable
-	unchecked := slices.DeleteFunc(slices.Clone(prunable), mayBeBestModel)
-	d.Prunable = unchecked[:min(len(unchecked), maxCandidates)]
 }
 
 // savedBefore returns the checkpoints whose pins a restore, which may be nil, may have lost. Only `muster checkpoint prune` deletes them.
@@ -88,10 +85,4 @@ func exceedsKeep(ledger []*apiv1.Checkpoint, keep uint32) bool {
 		}
 	}
 	return keep > 0 && present > keep && unprotected > 0
-}
-
-// mayBeBestModel reports whether the checkpoint's framework records a best model in its files. An agent that reads only
-// DesiredAttempt.prunable does not look there.
-func mayBeBestModel(c *apiv1.Checkpoint) bool {
-	return frameworks.OfFormat(c.Format).Saves.RecordsBest
 }
