@@ -1,13 +1,13 @@
 package node
 
 import (
-	"context"
 	"crypto/tls"
 	"log/slog"
 	"time"
 
-	"github.com/muster-hpc/muster/node/gpu"
+	"github.com/muster-hpc/muster/node/container/provision"
 	"github.com/muster-hpc/muster/node/internal/blobs"
+	"github.com/muster-hpc/muster/node/internal/contact"
 	"github.com/muster-hpc/muster/node/internal/gpuwatch"
 	"github.com/muster-hpc/muster/node/internal/links"
 	"github.com/muster-hpc/muster/node/lease/extension"
@@ -21,15 +21,8 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// Controllers is how the agent calls the control plane. Implementations are safe for concurrent use.
-type Controllers interface {
-	// Join calls one controller by its API address.
-	Join(ctx context.Context, address string, req *nodev1.JoinRequest) (*nodev1.JoinResponse, error)
-	// Sync calls one controller by its API address.
-	Sync(ctx context.Context, address string, req *nodev1.SyncRequest) (*nodev1.SyncResponse, error)
-	// GetBlob asks any controller.
-	GetBlob(ctx context.Context, req *apiv1.GetBlobRequest) (*apiv1.GetBlobResponse, error)
-}
+// Controllers is how the agent calls the control plane.
+type Controllers = contact.Route
 
 // Config says what an agent is and whom it serves.
 type Config struct {
@@ -88,7 +81,7 @@ type Config struct {
 	// TaskDefaults are variables, NAME=value, for tasks whose submission lacks them. Search paths such as PATH are merged.
 	TaskDefaults []string
 	// Containers says how containers are run; nil means that the node runs none. Spec.RunsContainers must say the same.
-	Containers *ContainerSetup
+	Containers *provision.Setup
 	// RebootProgram reboots the machine when the controllers order that; empty means none. Spec.CanReboot must say the same.
 	RebootProgram []string
 	// Blobs remembers scripts and environments; nil means one for this agent alone.
@@ -111,27 +104,10 @@ type Config struct {
 }
 
 // Detour calls the control plane through other nodes.
-type Detour interface {
-	Controllers
-	// Turn gives up the connections that there are, so that the next call finds another way.
-	Turn()
-}
+type Detour = contact.Relay
 
 // Accelerators is what the agent needs of a gpu.Monitor.
-type Accelerators interface {
-	// Inventory is what the node has, as last known, and how old that is; nil if nothing ever was.
-	Inventory() (*nodev1.GpuInventory, time.Duration)
-	// Readings is the last reading; nil if there is none.
-	Readings() *nodev1.GpuHealth
-	// Health is what is wrong.
-	Health() []gpu.Finding
-	// Changed is closed at the next change of what is wrong.
-	Changed() <-chan struct{}
-	// Forget drops what is remembered of one: its errors, and if the driver no longer lists it the accelerator itself.
-	Forget(uuid string)
-	// Processes asks who uses them.
-	Processes(ctx context.Context) ([]*nodev1.GpuProcess, error)
-}
+type Accelerators = gpuwatch.Monitor
 
 // SpecGPUs returns the GPUs for the specification of a node with the given number of CPUs; nil if the inventory has none.
 // Affinities to CPUs that the node does not offer are dropped.

@@ -2,10 +2,8 @@ package node
 
 import (
 	"context"
-	"time"
 
 	"github.com/muster-hpc/muster/node/container/provision"
-	"github.com/muster-hpc/muster/node/image/imagespec"
 	"github.com/muster-hpc/muster/node/internal/outcome"
 	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -15,27 +13,9 @@ import (
 
 // This file connects package provision.
 
-// ContainerSetup says how a node runs containers.
-type ContainerSetup struct {
-	// Program is the absolute path of muster-container, and Runtime that of crun or runc.
-	Program, Runtime string
-	// CacheDir is the absolute path of a directory that belongs to the image cache alone.
-	CacheDir string
-	// CacheBytes bounds the cache, for all users together; 0 means the default.
-	CacheBytes int64
-	// FetchTimeout bounds the time in which a step gets its images. It is added to the prepare timeout.
-	FetchTimeout time.Duration
-	// Registries says how registries are reached.
-	Registries imagespec.Registries
-	// CDIDirs are the directories of CDI specifications; empty means the usual ones.
-	CDIDirs []string
-	// EndWithJob gives each job its own named containers, and removes them when the job leaves the node.
-	EndWithJob bool
-}
-
 func openContainers(a *Agent) (*provision.Manager, error) {
 	return provision.Open(provision.Config{
-		Setup: (*provision.Setup)(a.cfg.Containers), Node: a.cfg.Spec, Dir: a.cfg.Dir, Commands: a.cfg.Commands,
+		Setup: a.cfg.Containers, Node: a.cfg.Spec, Dir: a.cfg.Dir, Commands: a.cfg.Commands,
 		ProgressDelay: progressDelay, Log: a.log,
 		WatchJob:       a.watchJob,
 		VisitLive:      a.visitLiveAttempts,

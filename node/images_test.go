@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/muster-hpc/muster/node/container/provision"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -22,7 +23,7 @@ func TestAFetchThatHangsEndsAtItsOwnTimeLimitAndSparesTheNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.begin(filepath.Join(dir, "agent"), func(c *Config) {
-		c.Containers = &ContainerSetup{Program: program, CacheDir: filepath.Join(dir, "images"), FetchTimeout: time.Second}
+		c.Containers = &provision.Setup{Program: program, CacheDir: filepath.Join(dir, "images"), FetchTimeout: time.Second}
 	})
 	f.batch(5, dir, "#!/bin/sh\n", inContainer)
 	f.eventually("the preparation fails", func() bool { return f.failed(5) != nil })
@@ -55,7 +56,7 @@ func TestAFetchRunsInTheJobsCgroupAndEndsWithTheJob(t *testing.T) {
 	withCgroups := kept(t, dir)
 	f.begin(dir, func(c *Config) {
 		withCgroups(c)
-		c.Containers = &ContainerSetup{Program: program, CacheDir: filepath.Join(dir, "images"), FetchTimeout: time.Hour}
+		c.Containers = &provision.Setup{Program: program, CacheDir: filepath.Join(dir, "images"), FetchTimeout: time.Hour}
 	})
 	f.batch(8, work, "#!/bin/sh\n", inContainer)
 	waitFor(t, func() bool {
@@ -84,7 +85,7 @@ func TestARestartReportsAnOutageForAHungFetchOrABrokenRuntime(t *testing.T) {
 				t.Fatal(err)
 			}
 			f.begin(filepath.Join(dir, "agent"), func(config *Config) {
-				config.Containers = &ContainerSetup{Program: program, Runtime: "/no/such/runtime", CacheDir: filepath.Join(dir, "images"), FetchTimeout: c.timeout}
+				config.Containers = &provision.Setup{Program: program, Runtime: "/no/such/runtime", CacheDir: filepath.Join(dir, "images"), FetchTimeout: c.timeout}
 			})
 			f.batch(5, dir, "#!/bin/sh\n", func(d *nodev1.DesiredAttempt) {
 				inContainer(d)

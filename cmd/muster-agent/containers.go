@@ -18,6 +18,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/config"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
 	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/node/container/provision"
 	"github.com/muster-hpc/muster/node/run/container/oci"
 )
 
@@ -38,7 +39,7 @@ const (
 type containerOptions struct {
 	runtime, scope, cacheParent, cacheSize string
 	// setup lacks the programs and the cache directory.
-	setup node.ContainerSetup
+	setup provision.Setup
 	// programs looks for them once.
 	programs func() (containerPrograms, error)
 }

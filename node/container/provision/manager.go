@@ -19,15 +19,22 @@ import (
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
 
-// Setup is node.ContainerSetup, which describes the fields.
+// Setup says how a node runs containers.
 type Setup struct {
+	// Program is the absolute path of muster-container, and Runtime that of crun or runc.
 	Program, Runtime string
-	CacheDir         string
-	CacheBytes       int64
-	FetchTimeout     time.Duration
-	Registries       imagespec.Registries
-	CDIDirs          []string
-	EndWithJob       bool
+	// CacheDir is the absolute path of a directory that belongs to the image cache alone.
+	CacheDir string
+	// CacheBytes bounds the cache, for all users together; 0 means the default.
+	CacheBytes int64
+	// FetchTimeout bounds the time in which a step gets its images. It is added to the prepare timeout.
+	FetchTimeout time.Duration
+	// Registries says how registries are reached.
+	Registries imagespec.Registries
+	// CDIDirs are the directories of CDI specifications; empty means the usual ones.
+	CDIDirs []string
+	// EndWithJob gives each job its own named containers, and removes them when the job leaves the node.
+	EndWithJob bool
 }
 
 // Config connects a Manager to its agent.

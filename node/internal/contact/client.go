@@ -23,14 +23,17 @@ const (
 	reasonHostRemoved  = "HOST_REMOVED"
 )
 
-// Route calls controllers. It is node.Controllers.
+// Route calls controllers. Implementations are safe for concurrent use.
 type Route interface {
+	// Join calls one controller by its API address.
 	Join(ctx context.Context, address string, req *nodev1.JoinRequest) (*nodev1.JoinResponse, error)
+	// Sync calls one controller by its API address.
 	Sync(ctx context.Context, address string, req *nodev1.SyncRequest) (*nodev1.SyncResponse, error)
+	// GetBlob asks any controller.
 	GetBlob(ctx context.Context, req *apiv1.GetBlobRequest) (*apiv1.GetBlobResponse, error)
 }
 
-// Relay is a Route through other nodes. It is node.Detour.
+// Relay is a Route through other nodes.
 type Relay interface {
 	Route
 	// Turn drops the current connections, so that the next call tries another node.

@@ -45,11 +45,17 @@ const (
 
 // Monitor is the part of gpu.Monitor that a Watcher uses.
 type Monitor interface {
+	// Inventory is what the node has, as last known, and how old that is; nil if nothing ever was.
 	Inventory() (*nodev1.GpuInventory, time.Duration)
+	// Readings is the last reading; nil if there is none.
 	Readings() *nodev1.GpuHealth
+	// Health is what is wrong.
 	Health() []gpu.Finding
+	// Changed is closed at the next change of what is wrong.
 	Changed() <-chan struct{}
+	// Forget drops what is remembered of one: its errors, and if the driver no longer lists it the accelerator itself.
 	Forget(uuid string)
+	// Processes asks who uses them.
 	Processes(ctx context.Context) ([]*nodev1.GpuProcess, error)
 }
 
