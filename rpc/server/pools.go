@@ -78,7 +78,6 @@ func (s poolService) PowerNodes(ctx context.Context, request *apiv1.PowerNodesRe
 		return nil, err
 	}
 	if change.GetResumeMachines() == nil {
-		// Below the feature level of pools no node has a pool, so nothing is proposed there.
 		if change.Nodes, err = selectPoolNodes(view, request); err != nil {
 			return nil, err
 		}

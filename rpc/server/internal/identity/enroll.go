@@ -82,7 +82,7 @@ func (s enrollmentService) GetAuthority(context.Context, *apiv1.GetAuthorityRequ
 // Enroll registers a host and returns its certificates. Everything that can fail comes before the registration, so a refusal
 // changes nothing.
 func (s enrollmentService) Enroll(ctx context.Context, request *apiv1.EnrollRequest) (*apiv1.EnrollResponse, error) {
-	view, err := s.viewWithHosts(ctx)
+	view, err := s.bootstrappedView(ctx)
 	if err != nil {
 		return nil, err
 	}

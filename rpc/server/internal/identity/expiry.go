@@ -74,7 +74,7 @@ func (s *Service) anyControllerCanSign(view *fsm.View) bool {
 }
 
 // findExpiring returns the hosts with a certificate that expires before a time, as a host list, and the earliest expiry.
-// This controller's own certificate counts at every feature level.
+// This controller's own certificate counts too.
 func (s *Service) findExpiring(view *fsm.View, before time.Time) (hosts string, first time.Time) {
 	var names []string
 	first = before

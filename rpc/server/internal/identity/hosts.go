@@ -28,8 +28,8 @@ const maxHostsPerChange = 4096
 // hostService is apiv1connect.HostServiceHandler.
 type hostService struct{ *Service }
 
-// viewWithHosts returns the newest state, or refuses if its feature level has no registry of hosts.
-func (s *Service) viewWithHosts(ctx context.Context) (*fsm.View, error) {
+// bootstrappedView returns the newest state, or refuses if there is no cluster yet.
+func (s *Service) bootstrappedView(ctx context.Context) (*fsm.View, error) {
 	view, err := s.core.View(ctx, nil)
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func (s hostService) CreateJoinToken(ctx context.Context, request *apiv1.CreateJ
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.viewWithHosts(ctx); err != nil {
+	if _, err := s.bootstrappedView(ctx); err != nil {
 		return nil, err
 	}
 	pin, err := s.pinForJoinTokens(ctx)
@@ -117,7 +117,7 @@ func (s hostService) RevokeJoinToken(ctx context.Context, request *apiv1.RevokeJ
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.viewWithHosts(ctx); err != nil {
+	if _, err := s.bootstrappedView(ctx); err != nil {
 		return nil, err
 	}
 	command.Op = &logv1.Command_ChangeJoinToken{ChangeJoinToken: &logv1.ChangeJoinToken{Change: &logv1.ChangeJoinToken_Revoke{Revoke: request.Id}}}
@@ -165,7 +165,7 @@ func (s hostService) ChangeHosts(ctx context.Context, request *apiv1.ChangeHosts
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.viewWithHosts(ctx); err != nil {
+	if _, err := s.bootstrappedView(ctx); err != nil {
 		return nil, err
 	}
 	command.Op = &logv1.Command_ChangeHosts{ChangeHosts: &logv1.ChangeHosts{Request: intake.WithoutRequestID(request)}}
@@ -184,7 +184,7 @@ func (s hostService) RegisterController(ctx context.Context, request *apiv1.Regi
 		return nil, rpc.Refuse(connect.CodePermissionDenied, rpc.ReasonNotAllowed, rpc.Caller(caller), fmt.Sprintf(
 			"controller %s can register its host only at its own address, not at that of controller %s", caller.Name, s.core.Self.GetName()))
 	}
-	if _, err := s.viewWithHosts(ctx); err != nil {
+	if _, err := s.bootstrappedView(ctx); err != nil {
 		return nil, err
 	}
 	host := &apiv1.Host{Name: caller.Name, Role: apiv1.HostRole_HOST_ROLE_CONTROLLER, AgentKey: request.AgentKey, ControllerKey: ownKey}
