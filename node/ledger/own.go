@@ -11,7 +11,7 @@ import (
 
 // reportable returns the checkpoints of a scan that the controllers may be told of. otherUsers has the paths that another user owns.
 //
-// It leaves out what is plainly another job's. Controllers below feature level 8 resume from the highest step whatever it holds: for them it
+// It leaves out what is plainly another job's. An order has no Retention if its job has no checkpoint options. Then it
 // also leaves out weights that would outrank a full training state.
 func (b *book) reportable(a Attempt, found []*apiv1.Checkpoint, otherUsers map[string]bool) []*apiv1.Checkpoint {
 	// Some mounts show one owner for all files, so the owner counts only where it differs among checkpoints.
