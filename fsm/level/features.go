@@ -446,4 +446,6 @@ const (
 	LostLocalCheckpoints = 14
 	// WatchedRoleStarts takes no sign of a failed trainer for one of the trainer that has restarted in its place.
 	WatchedRoleStarts = 14
+	// PreparedRestarts restarts the whole job in place of a trainer or a replica group that may load a bad save.
+	PreparedRestarts = 14
 )

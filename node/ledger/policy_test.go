@@ -103,3 +103,30 @@ func TestAnObservingJobIsSearchedAndSampledWithoutATouch(t *testing.T) {
 		t.Error("weights are sampled although that is turned off")
 	}
 }
+
+// pointingWorld has a stale pointer, and says in its finding what it was allowed to do, and with how many saves.
+type pointingWorld struct{ movingWorld }
+
+func (*pointingWorld) arrange(_ context.Context, _ store.Request, ledger []*apiv1.Checkpoint, rules store.Rules) (
+	[]*apiv1.Checkpoint, []*apiv1.Finding, error) {
+	return nil, []*apiv1.Finding{{Kind: policy.StalePointer, Message: fmt.Sprint(rules.BadSave, rules.StalePointer, len(ledger))}}, nil
+}
+
+func TestAStalePointerIsReportedButLeftAloneWhenATrainerEnds(t *testing.T) {
+	for _, c := range []struct {
+		level        uint32
+		mayBeWriting bool
+		want         string
+	}{{14, false, "[RESPONSE_OFF RESPONSE_WARN 1]"}, {14, true, "[]"}, {13, false, "[]"}} {
+		inTime(t, func(ctx context.Context, w *world) {
+			w.save("/ckpt/step1", 1, complete, "1")
+			k, a := w.keeper(), attempt(1, true, declaring)
+			k.cfg.Files, a.Order.FeatureLevel = &pointingWorld{movingWorld{world: w}}, c.level
+			k.Tend(ctx, a)
+			k.ScanNow(ctx, a.Name, c.mayBeWriting)
+			if got := fmt.Sprint(w.findings()); got != c.want {
+				t.Errorf("%+v: reported %s", c, got)
+			}
+		})
+	}
+}

@@ -80,6 +80,57 @@ func TestARestartedTrainerThatHasNothingLeftToTrainHasFinished(t *testing.T) {
 	}
 }
 
+// picker resumes from what its first argument names: the highest step, or the pointer. Its first run dies after it has saved
+// step 30, and has undone a part of that with the command in its second argument.
+const picker = `#!/bin/bash
+newest=$(ls saves 2>/dev/null | grep snap- | tail -1)
+[ "$1" = highest ] || newest=$(cat saves/CURRENT 2>/dev/null)
+begin=0
+[ ! -f saves/$newest/DONE ] || begin=${newest#*-}
+echo "begins after $begin"
+for ((step = begin + 10; step <= 40; step += 10)); do
+  sleep 1.1
+  mkdir -p saves/snap-$step && echo weights >saves/snap-$step/state && touch saves/snap-$step/DONE
+  echo snap-$step >saves/CURRENT
+  if ((step == 30)) && mkdir met 2>/dev/null; then eval "$2"; kill -9 $$; fi
+done
+`
+
+func TestTheJobRestartsOnlyIfItsTrainerWouldBeMisled(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		loads, damage, begins string
+		attempts              uint32
+	}{
+		"a torn save":      {"highest", "rm saves/snap-30/DONE", "0 20", 2},
+		"an empty pointer": {"pointer", ": >saves/CURRENT", "0 30", 2},
+		"no damage":        {"pointer", "true", "0 30", 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := cluster.Up(t, "--controllers=1", "--nodes=2")
+			c.Script("picker", picker)
+			policy := c.Script("policy.yaml", "saves: {dir: saves, name: 'snap-{step}', marker: DONE, pointers: [CURRENT]}\n")
+			j := submit(t, c, exportPath(t), "--policy="+policy, c.Script("job", `#!/bin/bash
+#SBATCH -J trainer --restart-scope=role
+#SBATCH hetjob
+#SBATCH -J api --service
+srun --role=api sleep infinity &
+srun --role=trainer ./picker "$@"
+`), test.loads, test.damage)
+			j.WaitState(cluster.Slack(time.Minute), j.id, "COMPLETED")
+			var begins []string
+			for line := range strings.Lines(j.output()) {
+				if step, isBegin := strings.CutPrefix(line, "begins after "); isBegin {
+					begins = append(begins, strings.TrimSpace(step))
+				}
+			}
+			if _, attempts := j.status("api"); attempts != test.attempts || strings.Join(begins, " ") != test.begins {
+				t.Errorf("in %d attempts, the trainer began after the steps %q", attempts, begins)
+			}
+		})
+	}
+}
+
 func TestATrainerMayWaitForAServiceThatWorks(t *testing.T) {
 	t.Parallel()
 	c := cluster.Up(t, "--controllers=1", "--nodes=2", "--timing=production")

@@ -61,7 +61,7 @@ func DescribeNeedForJobRestart(v *state.View, step *apiv1.Step) string {
 	case bytes.Contains(v.Blob(job.Spec.ScriptBlob).GetData(), []byte("MUSTER_CHECKPOINT_")):
 		return "the script passes the checkpoint on, so srun would repeat an old one"
 	default:
-		return ""
+		return describeUnpreparedSaves(v, a, step)
 	}
 }
 

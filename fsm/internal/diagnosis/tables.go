@@ -67,6 +67,7 @@ var actions = []row{
 // adjustments fit the action to the circumstances. Every matching row applies, in this order.
 var adjustments = []row{
 	{(*inquiry).isGroupThatRestarts, changeAction(inPlace)},
+	{(*inquiry).restartsGroupUnprepared, (*inquiry).endAllGroups},
 	{(*inquiry).wouldDropRequestedRestart, changeAction(inPlace)},
 	{(*inquiry).movesOnNotice, changeAction(inPlace)},
 	{(*inquiry).mustYieldNodes, changeAction(requeueFront)},

@@ -156,6 +156,20 @@ func TestAGroupStaysDownOnlyWhileAnotherRuns(t *testing.T) {
 	}
 }
 
+func TestTheLastGroupTakesItsJobAlongIfThatPreparesTheSaves(t *testing.T) {
+	for _, evidence := range [][]*apiv1.Evidence{on(apiv1.Evidence_KIND_OUTAGE, ""), on(checkFailed, "a")} {
+		for _, facts := range [][2]bool{{true, false}, {true, true}, {false, false}} {
+			c := crashOf(autoResumed(), evidence)
+			c.IsGroup, c.PreparesSaves, c.OthersRun = true, facts[0], facts[1]
+			d := Diagnose(c)
+			endsAll := c.PreparesSaves && !c.OthersRun
+			if (d.Remedy == apiv1.Diagnosis_REMEDY_END_ALL_GROUPS) != endsAll || (d.Action == inPlace) == endsAll {
+				t.Errorf("prepares saves and others run %v: %v", facts, d)
+			}
+		}
+	}
+}
+
 func TestAHangLeavesRoomForTwoNodesThatKeepFailing(t *testing.T) {
 	got := failUntilHeld(func(failure int) Case {
 		c := crashOf(autoResumed(), on(failedFirst, "-abba"[min(failure, 4):][:1]))
