@@ -231,32 +231,22 @@ func TestANeighborThatOnlySeesASaveDoesNotShareIt(t *testing.T) {
 	}
 }
 
-func TestWithoutEvidenceTheScriptSaysWhichSavesAreTheJobs(t *testing.T) {
-	const sweep = "for trial in a c; do train --name $trial; done"
-	for name, c := range map[string]struct {
-		script, saves, neighborsArg, neighborsDir, start string
-	}{
-		"it names its run":           {script: "train --name=a", saves: "a/step-10 b/step-20", start: "held"},
-		"it names the only run":      {script: "train --name=a", saves: "a/step-10 a/step-20", start: "a/step-20"},
-		"the neighbor's is older":    {script: "train --name 'a'", saves: "b/step-20 a/step-10", start: "a/step-10"},
-		"it names each trial":        {script: sweep, saves: "a/step-10:SEEN c/step-20", start: "c/step-20"},
-		"its twin works elsewhere":   {script: sweep, saves: "a/step-10", neighborsArg: "a", neighborsDir: "/home", start: "a/step-10"},
-		"the neighbor names it too":  {script: sweep, saves: "a/step-10", neighborsArg: "a", start: "held"},
-		"only a comment names it":    {script: "train # like b", saves: "b/step-10", start: "held"},
-		"it is a path to read":       {script: "train --teacher /out/b", saves: "b/step-10", start: "held"},
-		"the job has not written it": {script: "train --compare b", saves: "b/step-10:NONE"},
+func TestWithoutEvidenceAScriptsWordsClaimNoSave(t *testing.T) {
+	for saves, want := range map[string]struct{ own, start string }{
+		"a/step-10 a/step-20":      {"", "held"},
+		"a/step-10:SEEN a/step-20": {"a/step-10 a/step-20", "a/step-20"},
+		"a/step-10:SEEN c/step-20": {"a/step-10", "held"},
+		"a/step-10:NONE":           {},
 	} {
-		t.Run(name, func(t *testing.T) {
-			s := startText(t, c.script, func(spec *apiv1.JobSpec) { spec.WorkDir = "/out" })
-			neighbor := runSpec()
-			neighbor.WorkDir, neighbor.Args = cmp.Or(c.neighborsDir, "/out"), []string{"/bin/train", c.neighborsArg}
-			s.start(s.submit(alice, neighbor), s.placement(1, 0, 2))
+		for _, script := range []string{"train", "for trial in a c; do train --name $trial; done"} {
+			s := startText(t, script)
+			s.startNeighbor(alice)
 			s.ms += 60_000
-			s.scanWithEvidence(c.saves)
-			if s.failAndBegin(); s.describeStart() != c.start {
-				t.Errorf("the job starts from %q, want %q", s.describeStart(), c.start)
+			s.scanWithEvidence(saves)
+			if s.failAndBegin(); s.listOwn() != want.own || s.describeStart() != want.start {
+				t.Errorf("%q with %s: the job owns %q and starts from %q, want %+v", script, saves, s.listOwn(), s.describeStart(), want)
 			}
-		})
+		}
 	}
 }
 

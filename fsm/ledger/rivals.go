@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
+	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -35,8 +36,9 @@ func findUndeclaredRival(v *state.View, job *apiv1.Job, e *apiv1.Checkpoint) uin
 	if e.WriteEvidence == apiv1.WriteEvidence_WRITE_EVIDENCE_SEEN || checkpoint.IsPrivate(job, e.Path) {
 		return 0
 	}
-	// A node that is lost or busy has not seen the program's arguments. The script has the same words.
-	isToldToSaveThere := e.WriteEvidence == apiv1.WriteEvidence_WRITE_EVIDENCE_UNSPECIFIED && hasOneNode(v, job) && namesRun(v, job, job, e)
+	// A node that is lost or busy has not seen the program's arguments. The released levels take the script's words for them.
+	readsScript := v.Level() < level.Verdicts && e.WriteEvidence == apiv1.WriteEvidence_WRITE_EVIDENCE_UNSPECIFIED
+	isToldToSaveThere := readsScript && hasOneNode(v, job) && namesRun(v, job, job, e)
 	for a := range v.AllAttempts() {
 		if a.JobId == job.Id || !checkpoint.MayHaveSaved(a, e) {
 			continue

@@ -1,7 +1,6 @@
 package diagnosis
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 
@@ -58,7 +57,7 @@ func DescribeNeedForJobRestart(v *state.View, step *apiv1.Step) string {
 		return "the job is about to be stopped"
 	case len(job.Spec.Checkpoint.GetResumeArgs()) > 0 || job.Spec.Checkpoint.GetLocalDirMb() > 0:
 		return "only a new attempt gets --resume-args and a local checkpoint"
-	case bytes.Contains(v.Blob(job.Spec.ScriptBlob).GetData(), []byte("MUSTER_CHECKPOINT_")):
+	case records.NamesCheckpoint(v, job.Spec, "MUSTER_CHECKPOINT_"):
 		return "the script passes the checkpoint on, so srun would repeat an old one"
 	default:
 		return describeUnpreparedSaves(v, a, step)

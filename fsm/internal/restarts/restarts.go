@@ -60,7 +60,9 @@ func Changed(spec *apiv1.JobSpec, requests ...*apiv1.RestartRequest) *apiv1.JobS
 		if r.GetScriptBlob() != "" || r.GetArguments() != nil {
 			spec.CommandLine = "" // It names the old script and arguments.
 		}
-		spec.ScriptBlob = cmp.Or(r.GetScriptBlob(), spec.ScriptBlob)
+		if r.GetScriptBlob() != "" {
+			spec.ScriptBlob, spec.ScriptNamesCheckpoint = r.ScriptBlob, nil
+		}
 		spec.EnvironmentBlob = cmp.Or(r.GetEnvironmentBlob(), spec.EnvironmentBlob)
 		spec.AutomaticRecovery = spec.AutomaticRecovery || r.GetAutomaticRecovery()
 		if r.GetArguments() != nil {

@@ -1,11 +1,11 @@
 package resumes
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
@@ -99,8 +99,7 @@ func mayLoadVacantPath(v *state.View, job *apiv1.Job) bool {
 
 // picksItsOwn reports whether a job shows no sign of loading the checkpoint that Muster names.
 func picksItsOwn(v *state.View, job *apiv1.Job) bool {
-	readsVariable := bytes.Contains(v.Blob(job.Spec.ScriptBlob).GetData(), []byte("MUSTER_CHECKPOINT_PATH"))
-	return !readsVariable && len(job.Spec.Checkpoint.GetResumeArgs()) == 0
+	return !records.NamesCheckpoint(v, job.Spec, "MUSTER_CHECKPOINT_PATH") && len(job.Spec.Checkpoint.GetResumeArgs()) == 0
 }
 
 // mayFindItsOwn reports whether the program picks its own checkpoint, and one is left that Muster cannot judge or

@@ -44,6 +44,7 @@ func (m *Manager) ApplyRestart(job *apiv1.Job, requested *apiv1.RequestedRestart
 	blobs.Release(m.Tx, old.ScriptBlob, old.EnvironmentBlob, requested.Pending.ScriptBlob, requested.Pending.EnvironmentBlob)
 	m.ChangeSpec(job, func(spec *apiv1.JobSpec, s *apiv1.JobStatus) {
 		spec.ScriptBlob, spec.EnvironmentBlob, spec.Args, spec.CommandLine = changed.ScriptBlob, changed.EnvironmentBlob, changed.Args, changed.CommandLine
+		spec.ScriptNamesCheckpoint = changed.ScriptNamesCheckpoint
 		spec.Recovery, spec.Checkpoint, spec.AutomaticRecovery = changed.Recovery, changed.Checkpoint, changed.AutomaticRecovery
 		s.Streak, s.StalledRestarts = nil, 0
 		forgetRemedies(m.State.Level(), s, requested)

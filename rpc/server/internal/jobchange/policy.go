@@ -1,6 +1,7 @@
 package jobchange
 
 import (
+	"bytes"
 	"cmp"
 
 	"google.golang.org/protobuf/proto"
@@ -8,6 +9,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	"github.com/muster-hpc/muster/proto/policy"
 	"github.com/muster-hpc/muster/rpc/server/internal/intake"
 )
@@ -39,4 +41,19 @@ func completeRestartPolicy(view *fsm.View, request *apiv1.UpdateJobRequest) (*ap
 		spec.Recovery.Policy = nil // The command line sends the job's former options back.
 	}
 	return request, completePolicy(view, spec)
+}
+
+// findCheckpointVariable returns JobSpec.script_names_checkpoint for the script with a hash, which was sent or is stored. It returns
+// nil if there is no such script.
+func findCheckpointVariable(view *fsm.View, sha string, sent []*logv1.BlobContent) *bool {
+	script := view.Blob(sha).GetData()
+	for _, blob := range sent {
+		if blob.Sha256 == sha {
+			script = blob.Data
+		}
+	}
+	if script == nil || view.Level() < level.Verdicts {
+		return nil
+	}
+	return new(bytes.Contains(script, []byte("MUSTER_CHECKPOINT_PATH")) || bytes.Contains(script, []byte("MUSTER_CHECKPOINT_STEP")))
 }

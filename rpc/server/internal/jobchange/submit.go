@@ -175,6 +175,7 @@ func (s *Service) prepare(ctx context.Context, view *fsm.View, newest func() (*f
 		*b.blob(spec) = content.Sha256
 		sub.blobs = append(sub.blobs, content)
 	}
+	spec.ScriptNamesCheckpoint = findCheckpointVariable(view, spec.ScriptBlob, sub.blobs)
 	if earlier := spec.Checkpoint.GetFromJobId(); earlier != 0 {
 		if err := s.RecallJob(ctx, earlier); err != nil {
 			return nil, err
