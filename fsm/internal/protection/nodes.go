@@ -18,7 +18,13 @@ func WarnOfNodes(p *apiv1.Protection, v *state.View, job *apiv1.Job) {
 	hangs, crash := p.Checks[apiv1.ProtectionCheck_QUESTION_HANGS-saves], p.Checks[apiv1.ProtectionCheck_QUESTION_CRASH-saves]
 	hang := job.Spec.Recovery.GetHang()
 	measuresWork := hang.GetNeedsTwoSignals() && hang.TimeoutS == 0
-	for _, group := range v.Attempt(job.Id, job.Status.Attempt).GetPlacement().GetGroups() {
+	a := v.Attempt(job.Id, job.Status.Attempt)
+	if a.GetHidesExits() {
+		addRisk(crash, "its first node cannot see how processes exit, so a training that is killed behind a pipe or without srun is "+
+			"noticed only if it states its total or prints an error",
+			"start the training directly with srun, or begin the script with: set -eo pipefail; muster doctor on that node names the cause")
+	}
+	for _, group := range a.GetPlacement().GetGroups() {
 		for _, number := range group.Nodes {
 			spec := v.Node(number).GetSpec()
 			if remedy, isLimited := nodestatus.FindSpinRemedy(spec); isLimited && measuresWork {

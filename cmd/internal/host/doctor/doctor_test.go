@@ -42,6 +42,21 @@ func expect(t *testing.T, examine func(*check) string, want ...string) {
 	}
 }
 
+func TestHiddenExitsGiveAWarningOnlyIfRootCannotSeeThem(t *testing.T) {
+	for _, test := range []struct {
+		source string
+		isRoot bool
+		want   string
+	}{
+		{"pidfd", false, "ok every process"},
+		{"connector", true, "ok if the agent has this command's rights"},
+		{"", true, "warning behind a pipe"},
+		{"", false, "skipped may tell an agent"},
+	} {
+		expect(t, func(c *check) string { return checkExits(c, test.source, test.isRoot) }, test.want)
+	}
+}
+
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/hostctl"
+	"github.com/muster-hpc/muster/ops/host/exits"
 	"github.com/muster-hpc/muster/ops/host/hostlayout"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/rpc"
@@ -67,6 +68,7 @@ func ExamineHost(ctx context.Context, host *hostctl.Host, members Members) (r Re
 	agent, runsJobs := findComputeAgent(daemons)
 	if runsJobs || len(daemons) == 0 {
 		r.run("cgroups", func(c *check) string { return checkCgroups(c, "/sys/fs/cgroup") })
+		r.run("exits", func(c *check) string { return checkExits(c, exits.Source(), os.Geteuid() == 0) })
 		r.run("gpus", func(c *check) string { return checkGPUs(ctx, c, host.Bin+"/muster-gpu") })
 		r.run("pmix", func(c *check) string { return checkPMIx(ctx, c, host.Bin+"/muster-pmix") })
 		r.run("containers", func(c *check) string {

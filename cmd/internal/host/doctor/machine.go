@@ -95,6 +95,23 @@ func checkCgroups(c *check, mount string) string {
 	return fmt.Sprintf("cgroup %s with %s", version, strings.Join(needed, ", "))
 }
 
+// checkExits judges the source of exit statuses that this command has. Only a pidfd is the same for the agent, whatever its rights.
+func checkExits(c *check, source string, isRoot bool) string {
+	switch {
+	case source == "pidfd":
+		return "the kernel tells how every process of a job exits"
+	case source != "":
+		return "the process connector tells how processes exit, if the agent has this command's rights and namespaces"
+	case isRoot:
+		c.warn("the kernel does not tell how processes exit, so a training that is killed behind a pipe or without srun may go unnoticed",
+			"use Linux 6.15 or later; an older kernel needs CONFIG_PROC_EVENTS, and an agent in the host's pid, user and network "+
+				"namespaces, which before Linux 6.6 has CAP_NET_ADMIN")
+	default:
+		c.skip("the kernel does not tell this user how processes exit, but may tell an agent that runs as root", "run this command as root")
+	}
+	return ""
+}
+
 // checkLimits reads the limits of the agent, which tasks inherit, from its file in /proc.
 func checkLimits(c *check, path string) string {
 	const remedy = "start the agent with the shipped systemd unit, or as root after `ulimit -l unlimited -n 131072`"
