@@ -69,11 +69,25 @@ func ListProcesses(steps []Step) map[uint32][]int {
 	all := sync.OnceValue(takeCensus)
 	byStep := map[uint32][]int{}
 	for _, step := range steps {
+		// A census reads the environment of every new process on the node, and any of them can keep it waiting.
+		if hasCgroups := step.Cgroup != nil && step.Cgroup.CountsTasks(); !hasCgroups && step.State.GetPid() != 0 && procstat.ListsChildren() {
+			byStep[step.ID] = listDescendants(int(step.State.GetPid()))
+			continue
+		}
 		for _, pids := range step.findPIDs(all) {
 			byStep[step.ID] = append(byStep[step.ID], pids...)
 		}
 	}
 	return byStep
+}
+
+// listDescendants returns those of a supervisor, which adopts the orphans of its tasks.
+func listDescendants(supervisor int) []int {
+	all := procstat.Children(supervisor)
+	for i := 0; i < len(all); i++ {
+		all = append(all, procstat.Children(all[i])...)
+	}
+	return all
 }
 
 // BelongsToStep reports whether a process or one of its ancestors was started with one of the cookies.

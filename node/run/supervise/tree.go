@@ -1,12 +1,10 @@
 package supervise
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
@@ -25,15 +23,13 @@ type tree struct {
 }
 
 func newTree() tree {
-	pid := os.Getpid()
-	_, err := os.Stat("/proc/self/task/" + strconv.Itoa(pid) + "/children")
-	return tree{self: pid, lists: err == nil}
+	return tree{self: os.Getpid(), lists: procstat.ListsChildren()}
 }
 
 // members returns the processes, parents before children, zombies included. Processes that are being born meanwhile
 // may be missing.
 func (t tree) members() []int {
-	childrenOf := threadChildren
+	childrenOf := procstat.Children
 	if !t.lists {
 		childrenOf = scanParents()
 	}
@@ -45,28 +41,6 @@ func (t tree) members() []int {
 		all = append(all, next...)
 	}
 	return all
-}
-
-// threadChildren reads the children of every thread of a process.
-func threadChildren(pid int) []int {
-	dir := "/proc/" + strconv.Itoa(pid) + "/task/"
-	threads, err := os.ReadDir(dir)
-	if err != nil {
-		return nil // It is gone.
-	}
-	var pids []int
-	for _, thread := range threads {
-		b, err := os.ReadFile(dir + thread.Name() + "/children")
-		if err != nil {
-			continue
-		}
-		for word := range bytes.FieldsSeq(b) {
-			if pid, err := strconv.Atoi(string(word)); err == nil {
-				pids = append(pids, pid)
-			}
-		}
-	}
-	return pids
 }
 
 // scanParents reads the parents of all processes once.

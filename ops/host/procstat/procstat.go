@@ -25,6 +25,8 @@ type Stat struct {
 	Parent int
 	// MinorFaults counts the page faults that needed no storage.
 	MinorFaults uint64
+	// ChildMinorFaults counts those of the children that the process has waited for.
+	ChildMinorFaults uint64
 	// MajorFaults counts the page faults that needed storage.
 	MajorFaults uint64
 	// UserTicks and SystemTicks are the CPU time of the process itself.
@@ -132,6 +134,7 @@ const (
 	fieldState            = 3
 	fieldParent           = 4
 	fieldMinorFaults      = 10
+	fieldChildMinorFaults = 11
 	fieldMajorFaults      = 12
 	fieldUserTime         = 14
 	fieldSystemTime       = 15
@@ -169,6 +172,7 @@ func parse(text string) (Stat, error) {
 		State:            fields[0][0],
 		Parent:           int(number(fieldParent)),
 		MinorFaults:      number(fieldMinorFaults),
+		ChildMinorFaults: number(fieldChildMinorFaults),
 		MajorFaults:      number(fieldMajorFaults),
 		UserTicks:        number(fieldUserTime),
 		SystemTicks:      number(fieldSystemTime),

@@ -25,7 +25,7 @@ func numberedLine(name string, lastField int) string {
 func TestFieldsAreFoundWhateverTheNameContains(t *testing.T) {
 	for _, name := range []string{"sleep", "", "a b", "x) Z 9 (", "((", "))", "two\nlines"} {
 		want := Stat{
-			PID: 1, Name: name, State: 'S', Parent: 4, MinorFaults: 10, MajorFaults: 12,
+			PID: 1, Name: name, State: 'S', Parent: 4, MinorFaults: 10, ChildMinorFaults: 11, MajorFaults: 12,
 			UserTicks: 14, SystemTicks: 15, ChildUserTicks: 16, ChildSystemTicks: 17,
 			ThreadCount: 20, StartTicks: 22, VirtualBytes: 23, ResidentPages: 24, EnvironmentStart: 50,
 		}
