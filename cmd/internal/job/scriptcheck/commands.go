@@ -8,8 +8,6 @@ import (
 // command is one pipeline of a shell script, without comments and line continuations.
 type command struct {
 	text string
-	// unquoted is text without its quoted strings.
-	unquoted string
 	// isConditional is set inside if and case, and after a test with && or ||.
 	isConditional bool
 }
@@ -18,7 +16,7 @@ type command struct {
 const token = `(?s)\\.|'[^']*'|"(?:\\.|[^"\\])*"|#[^\n]*|&&|\|\||[^\s\\'";&|]+|.`
 
 func splitCommands(script string) (commands []command) {
-	var text, unquoted strings.Builder
+	var text strings.Builder
 	depth, followsTest := 0, false
 	for _, word := range regexp.MustCompile(token).FindAllString(script+"\n", -1) {
 		switch {
@@ -32,18 +30,16 @@ func splitCommands(script string) (commands []command) {
 				depth = max(0, depth-1)
 			}
 			if line != "" {
-				commands = append(commands, command{line, unquoted.String(), depth > 0 || followsTest})
+				commands = append(commands, command{line, depth > 0 || followsTest})
 			}
 			isTest := first == "[" || first == "[[" || first == "test"
 			followsTest = word == "||" || word == "&&" && isTest
 			text.Reset()
-			unquoted.Reset()
 		case word[0] == '#' || word == "\\\n":
 		case word[0] == '"' || word[0] == '\'':
 			text.WriteString(strings.ReplaceAll(word, "\\\n", ""))
 		default:
 			text.WriteString(word)
-			unquoted.WriteString(word)
 		}
 	}
 	return commands

@@ -8,7 +8,6 @@ import (
 
 	"github.com/muster-hpc/muster/proto/frameworks"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // script is a shell script with its job.
@@ -30,9 +29,6 @@ func Warnings(spec *apiv1.JobSpec, text string, isWrapped bool) (warnings []stri
 		s := script{spec, splitCommands(text)}
 		if !isWrapped {
 			warnings = append(warnings, s.checkResumeArguments())
-		}
-		if !matches(`^#!.*pipefail`, text) {
-			warnings = append(warnings, s.checkPipes())
 		}
 		warnings = append(warnings, s.checkOutputName(), s.checkMilestones())
 		warnings = append(warnings, s.checkFlags()...)
@@ -65,33 +61,6 @@ func (s script) checkResumeArguments() string {
 		return ""
 	}
 	return `the script does not pass --resume-args on, so a restart starts over; add "$@" to the training command`
-}
-
-// pipedTraining matches a launcher, or a Python program named for training, whose output goes to tee.
-const pipedTraining = `(?:^|[\s/'"])(?:(?:torchrun|deepspeed|accelerate launch)\s|` +
-	`python[\d.]*\s+(?:-\w\s+)*\S*(?:(?:train|finetune)\w*\.py|torch\.distributed\.))[^;\n]*\|&?\s*tee\b`
-
-// checkPipes looks for a training whose exit code neither the script nor srun reports.
-func (s script) checkPipes() string {
-	if !policy.Watches(s.spec, policy.Crash) || s.mentions(`(?i)PIPESTATUS|SHELLOPTS`) {
-		return ""
-	}
-	piped, hasPipefail := regexp.MustCompile(pipedTraining), s.mentions(`pipefail`)
-	for _, c := range s.commands {
-		if !piped.MatchString(c.text) || matches(`^(echo|printf)\s|\b(pip3?|conda|grep|which)\s|pipefail`, c.text) {
-			continue
-		}
-		isInScript := matches(`\|&?\s*tee\b`, c.unquoted)
-		mayBeStep := matches(`\bsrun\b|^"?\$`, c.text) || s.mentions(`<<|export -f`) && s.mentions(`\bsrun\b`)
-		const finding = "`| tee` hides the training's exit code, so a crash is not restarted; "
-		switch {
-		case isInScript && !mayBeStep && !hasPipefail:
-			return finding + "begin the script with `set -eo pipefail`, under bash"
-		case !isInScript && matches(`sh\s+-\w*c\b`, c.unquoted):
-			return finding + "run that pipeline with `bash -o pipefail -c`"
-		}
-	}
-	return ""
 }
 
 // checkMilestones looks for saves that Megatron-LM keeps for good, and that retention takes for ordinary ones.

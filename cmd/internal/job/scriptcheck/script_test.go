@@ -23,9 +23,7 @@ func warn(text string) string {
 func TestOnlyWhatDefeatsRecoveryGetsAWarning(t *testing.T) {
 	const args = "#SBATCH --resume-args={path}\n"
 	for want, scripts := range map[string][]string{
-		`add "$@"`:         {args + `srun train # don't forget "$@"`, args + ". venv/bin/activate\nsrun train"},
-		"set -eo pipefail": {"python -u train.py \\\n 2>&1 | tee log", "# pipefail\nsrun prepare && torchrun a.py |& tee log"},
-		"bash -o pipefail": {"set -o pipefail\nsrun bash -c 'torchrun a.py | tee log'"},
+		`add "$@"`: {args + `srun train # don't forget "$@"`, args + ". venv/bin/activate\nsrun train"},
 		"$SLURM_JOB_ID": {
 			"srun a --output_dir runs/$(date +%s)", "T=`date +%F`\nexport OUT=\"r/${T}\"\ntorchrun a --save \"$OUT\"",
 			"python train.py --save-dir=r$RANDOM", "srun python t.py --out r$RANDOM",
@@ -35,9 +33,7 @@ func TestOnlyWhatDefeatsRecoveryGetsAWarning(t *testing.T) {
 		"start over":       {"a --overwrite_output_dir | cat", "a exp_manager.resume_if_exists=False b.c=1"},
 		"": {
 			args + `srun train "${@}"`, args + "source run.sh", args + `train "$MUSTER_CHECKPOINT_PATH"`,
-			"srun python train.py | tee log", "srun bash -c 'torchrun a.py' | tee log", "$RUN torchrun a.py | tee log",
-			"set -euo pipefail\ntorchrun a.py | tee log", "torchrun a.py | tee log\nexit ${PIPESTATUS[0]}",
-			"nvidia-smi | tee gpus", "pip install deepspeed | tee log", `echo "torchrun a.py" | tee log`,
+			"torchrun a.py 2>&1 | tee log",
 			"srun torchrun --rdzv_id $RANDOM a.py --output_dir out >log-$(date +%s)",
 			"OUT=${OUT:-$(date +%s)}\nsrun a --save $OUT", "srun python eval.py --output_dir $(date +%s)",
 			args + `srun a --output_dir r/$(date +%s) --overwrite_output_dir "$@"`,
