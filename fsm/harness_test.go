@@ -279,6 +279,8 @@ func (r *rig) report(node, job uint32, fence *apiv1.Fence, event any) *logv1.Res
 		line.Event = &logv1.TaskReport_TrainingEnd{TrainingEnd: e}
 	case *apiv1.BadOutput:
 		line.Event = &logv1.TaskReport_BadOutput{BadOutput: e}
+	case *apiv1.TrainingProcess:
+		line.Event = &logv1.TaskReport_TrainingProcess{TrainingProcess: e}
 	default:
 		r.t.Fatalf("no such event: %T", event)
 	}

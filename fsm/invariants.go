@@ -116,7 +116,7 @@ func checkAttempt(v *View, a *apiv1.Attempt) error {
 	if !live && a.OutputsBlob != "" && a.FinalState != records.JobCompleted {
 		return fmt.Errorf("it has outputs and did not end well: %s", a.FinalState)
 	}
-	if (len(a.Unaccounted) == 0) != (a.State == records.AttemptEnded) {
+	if (len(a.Unaccounted) == 0 && !a.AwaitsVerdict) != (a.State == records.AttemptEnded) {
 		return fmt.Errorf("it is %s with unaccounted nodes %v", a.State, a.Unaccounted)
 	}
 	for _, number := range a.Unaccounted {

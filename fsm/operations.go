@@ -72,6 +72,7 @@ var operations = map[protoreflect.Name]operation{
 	"replace_nodes":   {apply: method((*launch.Manager).ReplaceNodes), callers: controllers},
 	"observe_attempt": {apply: method((*launch.Manager).ObserveAttempt), callers: controllers},
 	"review_attempt":  {apply: method((*progress.Manager).ReviewAttempt), callers: controllers},
+	"judge_attempt":   {apply: method((*progress.Manager).JudgeAttempt), callers: controllers},
 	"review_roles":    {apply: method((*services.Manager).ReviewRoles), callers: controllers},
 	"review_run":      {apply: method((*launch.Manager).ReviewRun), callers: controllers},
 	"advise_saves":    {apply: method((*notices.Manager).AdviseSaves), callers: controllers},

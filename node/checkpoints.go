@@ -44,7 +44,11 @@ func openLedger(a *Agent) *ledger.Keeper {
 		return nil
 	}
 	keeper := ledger.New(ledger.Config{
-		Dir: filepath.Join(a.cfg.reportsDir(), "ledger"), Files: a.cfg.Checkpoints, Report: a.append, Fault: a.fault, Log: a.log,
+		Dir: filepath.Join(a.cfg.reportsDir(), "ledger"), Files: a.cfg.Checkpoints, Fault: a.fault, Log: a.log,
+		Report: func(ctx context.Context, report *logv1.TaskReport) (uint64, bool) {
+			a.watcher.NoteSave(ctx, report)
+			return a.append(ctx, report)
+		},
 		Unsent:  func() []*logv1.TaskReport { return a.journal.Waiting(a.journal.Count()) },
 		Changed: func() { a.work.Notify(); a.news.Notify() },
 	})

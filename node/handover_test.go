@@ -94,7 +94,7 @@ func TestAHeartbeatBeforeTheFirstOrdersIsNoError(t *testing.T) {
 		uid, job uint32
 		want     error
 	}{{owner, 31, nil}, {owner + 1, 31, ErrNotOwner}, {owner, 32, ErrNoAttempt}} {
-		if _, err := a.Heartbeat(c.uid, &nodev1.HeartbeatRequest{JobId: c.job, Attempt: 1}); !errors.Is(err, c.want) {
+		if _, err := a.Heartbeat(c.uid, 0, &nodev1.HeartbeatRequest{JobId: c.job, Attempt: 1}); !errors.Is(err, c.want) {
 			t.Errorf("user %d, job %d: %v, want %v", c.uid, c.job, err, c.want)
 		}
 	}

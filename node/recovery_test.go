@@ -209,7 +209,7 @@ func TestANoticeReachesTheJobInEveryWay(t *testing.T) {
 		return err == nil
 	})
 	me := uint32(os.Getuid())
-	if n, err := l.a.Heartbeat(me, &nodev1.HeartbeatRequest{JobId: 3, Attempt: 1, Step: 5}); n != nil || err != nil {
+	if n, err := l.a.Heartbeat(me, 0, &nodev1.HeartbeatRequest{JobId: 3, Attempt: 1, Step: 5}); n != nil || err != nil {
 		t.Errorf("a heartbeat is answered with %v, %v", n, err)
 	}
 	f.eventually("progress is reported", func() bool {
@@ -222,13 +222,13 @@ func TestANoticeReachesTheJobInEveryWay(t *testing.T) {
 	if err := json.Unmarshal([]byte(read(t, filepath.Join(work, "notice"))), &read1); err != nil || read1.Cause != "drain" || read1.Sentence != given.Sentence {
 		t.Errorf("the job read %+v, %v", read1, err)
 	}
-	if n, err := l.a.Heartbeat(me, &nodev1.HeartbeatRequest{JobId: 3, Attempt: 1}); !proto.Equal(n, given) || err != nil {
+	if n, err := l.a.Heartbeat(me, 0, &nodev1.HeartbeatRequest{JobId: 3, Attempt: 1}); !proto.Equal(n, given) || err != nil {
 		t.Errorf("a heartbeat is answered with %v, %v", n, err)
 	}
-	if _, err := l.a.Heartbeat(me+1, &nodev1.HeartbeatRequest{JobId: 3, Attempt: 1}); !errors.Is(err, ErrNotOwner) {
+	if _, err := l.a.Heartbeat(me+1, 0, &nodev1.HeartbeatRequest{JobId: 3, Attempt: 1}); !errors.Is(err, ErrNotOwner) {
 		t.Errorf("another user's heartbeat: %v", err)
 	}
-	if _, err := l.a.Heartbeat(me, &nodev1.HeartbeatRequest{JobId: 3, Attempt: 2}); !errors.Is(err, ErrNoAttempt) {
+	if _, err := l.a.Heartbeat(me, 0, &nodev1.HeartbeatRequest{JobId: 3, Attempt: 2}); !errors.Is(err, ErrNoAttempt) {
 		t.Errorf("a heartbeat of an attempt that does not run: %v", err)
 	}
 	f.want(3, ended)

@@ -77,7 +77,7 @@ var (
 
 // Heartbeat takes in that a job makes progress, from one of its user's processes. It returns the notice that the job was given; nil if
 // none. ErrNoAttempt, ErrNotOwner.
-func (a *Agent) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
+func (a *Agent) Heartbeat(uid uint32, pid int, req *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
 	if req.GetNoControllerAnswered() {
 		return nil, a.reportNoController(uid, req.GetJobId(), req.GetAttempt())
 	}
@@ -95,7 +95,7 @@ func (a *Agent) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Noti
 			return nil, ErrNotOwner
 		}
 		if !runsOnlyServices(order) { // A heartbeat does not say its step.
-			a.watcher.Heartbeat(a.describe(at, order), req)
+			a.watcher.Heartbeat(a.describe(at, order), pid, req)
 			at.meter.NoteBusy(a.boot(), req.GetRank(), req.GetBusyUs())
 		}
 		n, _ := notice.InForce(order, clustertime.Now())

@@ -59,7 +59,7 @@ func TestAnInspectionOfAnObservedJobReadsButDoesNotProbe(t *testing.T) {
 		{Step: 43, Loss: new(math.NaN()), SilenceS: 600},
 	} {
 		beat.JobId, beat.Attempt = 3, 1
-		if _, err := a.Heartbeat(uint32(os.Getuid()), beat); err != nil {
+		if _, err := a.Heartbeat(uint32(os.Getuid()), 0, beat); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -297,8 +297,8 @@ func (h host) ResizeTerminal(ctx context.Context, job, attempt, step, rows, colu
 	return translateError(h.Agent.ResizeTerminal(ctx, job, attempt, step, rows, columns))
 }
 
-func (h host) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
-	notice, err := h.Agent.Heartbeat(uid, req)
+func (h host) Heartbeat(uid uint32, pid int, req *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
+	notice, err := h.Agent.Heartbeat(uid, pid, req)
 	return notice, translateError(err)
 }
 

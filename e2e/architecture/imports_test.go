@@ -225,6 +225,7 @@ var outside = []struct {
 	{"tags.cncf.io/container-device-interface", []string{"node/container"}},
 	{"github.com/cenkalti/backoff", []string{"ops/host/wake"}},
 	{"github.com/google/renameio", []string{"ops/host/atomicfile"}},
+	{module + "fsm/judge", []string{"sched/control"}}, // In Apply, each change of a rule would need a feature level.
 	{"github.com/spf13/cobra", []string{"cmd/muster", "cmd/internal", "cmd/muster-controller"}},
 }
 

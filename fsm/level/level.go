@@ -777,11 +777,17 @@ var fieldLevels = map[protoreflect.FullName]uint32{
 	"muster.api.v1.UpdateNodesRequest.resume_gpus": GPUDrains,
 	"muster.api.v1.Condition.drain":                GPUDrains,
 
-	"muster.api.v1.RecoveryPolicy.trainings":        Verdicts,
-	"muster.api.v1.JobSpec.script_names_checkpoint": Verdicts,
-	"muster.api.v1.BadOutput.step_id":               Verdicts,
-	"muster.log.v1.TaskReport.training_process":     Verdicts,
-	"muster.log.v1.TaskReport.hides_exits":          Verdicts,
+	"muster.api.v1.RecoveryPolicy.trainings":               Verdicts,
+	"muster.api.v1.JobSpec.script_names_checkpoint":        Verdicts,
+	"muster.api.v1.RestartRequest.script_names_checkpoint": Verdicts,
+	"muster.api.v1.Attempt.training_processes":             Verdicts,
+	"muster.api.v1.Attempt.hides_exits":                    Verdicts,
+	"muster.api.v1.Attempt.awaits_verdict":                 Verdicts,
+	"muster.api.v1.Attempt.verdict":                        Verdicts,
+	"muster.api.v1.Step.training_directory":                Verdicts,
+	"muster.api.v1.BadOutput.step_id":                      Verdicts,
+	"muster.log.v1.TaskReport.training_process":            Verdicts,
+	"muster.log.v1.TaskReport.hides_exits":                 Verdicts,
 }
 
 func must(l *Ladder, err error) *Ladder {

@@ -87,6 +87,7 @@ func (v *View) WithOnlyJobs(records ...*logv1.ArchivedJob) *View {
 	only := *v
 	only.jobs, only.attempts, only.steps, only.ledgers = few.jobs, few.attempts, few.steps, few.ledgers
 	only.pending, only.active, only.needy, only.byState = few.pending, few.active, few.needy, few.byState
+	only.unjudged = few.unjudged
 	only.live, only.keeping, only.onNode, only.liveSteps = few.live, few.keeping, few.onNode, few.liveSteps
 	only.arrays, only.elements = few.arrays, few.elements
 	only.waiting, only.names, only.deadlines = few.waiting, few.names, few.deadlines

@@ -13,7 +13,7 @@ import (
 func (v *View) CheckIndexes() error {
 	var pending []uint64
 	var active, needy []uint32
-	var live, keeping []uint64
+	var live, keeping, unjudged []uint64
 	var onNode []nodeAttempt
 	var liveSteps []stepKey
 	var ailing []uint32
@@ -35,6 +35,9 @@ func (v *View) CheckIndexes() error {
 	for key, a := range v.attempts.All() {
 		if a.State != apiv1.AttemptState_ATTEMPT_STATE_ENDED {
 			live = append(live, key)
+		}
+		if a.AwaitsVerdict {
+			unjudged = append(unjudged, key)
 		}
 		if a.KeepUntil != nil {
 			keeping = append(keeping, key)
@@ -83,6 +86,8 @@ func (v *View) CheckIndexes() error {
 		return fmt.Errorf("the index of jobs with an intervention differs: %d of %d", v.needy.Len(), len(needy))
 	case !slices.Equal(live, slices.Collect(v.live.All())):
 		return fmt.Errorf("the index of live attempts is %v, there are %v", slices.Collect(v.live.All()), live)
+	case !slices.Equal(unjudged, slices.Collect(v.unjudged.All())):
+		return fmt.Errorf("the index of attempts that await a verdict is %v, there are %v", slices.Collect(v.unjudged.All()), unjudged)
 	case !slices.Equal(keeping, slices.Collect(v.keeping.All())):
 		return fmt.Errorf("the index of attempts that keep nodes is %v, there are %v", slices.Collect(v.keeping.All()), keeping)
 	case !slices.Equal(onNode, slices.Collect(v.onNode.All())):

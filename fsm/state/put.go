@@ -137,6 +137,11 @@ func (s *State) PutAttempt(a *apiv1.Attempt) {
 		s.live.Delete(key)
 	}
 	s.indexKeeping(key, a)
+	if a.AwaitsVerdict {
+		s.unjudged.Put(key)
+	} else if old.GetAwaitsVerdict() {
+		s.unjudged.Delete(key)
+	}
 	if old == nil || !isSameList(old.Unaccounted, a.Unaccounted) {
 		for _, n := range old.GetUnaccounted() {
 			s.onNode.Delete(nodeAttempt{n, key})

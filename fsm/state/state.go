@@ -64,6 +64,7 @@ func New() *State {
 	s.needy = table.NewIndex(less32)
 	s.live = table.NewIndex(less64)
 	s.keeping = table.NewIndex(less64)
+	s.unjudged = table.NewIndex(less64)
 	s.onNode = table.NewIndex(func(a, b nodeAttempt) bool {
 		return a.node < b.node || a.node == b.node && a.attempt < b.attempt
 	})
@@ -100,6 +101,7 @@ func (s *State) Publish() *View {
 	v.entries = s.entries.Clone()
 	v.pending, v.active, v.live, v.onNode = s.pending.Clone(), s.active.Clone(), s.live.Clone(), s.onNode.Clone()
 	v.nodeNames, v.changes, v.expiry = s.nodeNames.Clone(), s.changes.Clone(), s.expiry.Clone()
+	v.unjudged = s.unjudged.Clone()
 	v.liveSteps, v.ailing, v.keeping, v.needy = s.liveSteps.Clone(), s.ailing.Clone(), s.keeping.Clone(), s.needy.Clone()
 	v.touched, v.touchedAt, v.features = s.touched.Clone(), s.touchedAt.Clone(), s.features.Clone()
 	v.arrays, v.elements, v.waiting = s.arrays.Clone(), s.elements.Clone(), s.waiting.Clone()

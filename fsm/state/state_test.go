@@ -42,7 +42,7 @@ func value(f protoreflect.FieldDescriptor) protoreflect.Value {
 		return protoreflect.ValueOfInt64(1)
 	case protoreflect.Uint32Kind:
 		return protoreflect.ValueOfUint32(1)
-	case protoreflect.Uint64Kind:
+	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
 		return protoreflect.ValueOfUint64(1)
 	default:
 		panic("no value for " + f.Kind().String())

@@ -62,6 +62,7 @@ type View struct {
 	needy     *table.Index[uint32] // active jobs with an intervention
 	live      *table.Index[uint64]
 	keeping   *table.Index[uint64] // attempts that keep nodes for their job
+	unjudged  *table.Index[uint64] // attempts that await a verdict
 	onNode    *table.Index[nodeAttempt]
 	nodeNames *table.Index[nodeName]
 	features  *table.Index[nodeName] // of each node, by feature
@@ -294,6 +295,17 @@ func (v *View) Unconcluded(job uint32) iter.Seq[*apiv1.Attempt] {
 func (v *View) Keeping() iter.Seq[*apiv1.Attempt] {
 	return func(yield func(*apiv1.Attempt) bool) {
 		for key := range v.keeping.All() {
+			if !yield(v.Attempt(UnpackAttempt(key))) {
+				return
+			}
+		}
+	}
+}
+
+// AwaitingVerdict yields the attempts that wait for the leader to judge their trainings, by job.
+func (v *View) AwaitingVerdict() iter.Seq[*apiv1.Attempt] {
+	return func(yield func(*apiv1.Attempt) bool) {
+		for key := range v.unjudged.All() {
 			if !yield(v.Attempt(UnpackAttempt(key))) {
 				return
 			}

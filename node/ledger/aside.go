@@ -43,7 +43,7 @@ func (a Attempt) checksSaves() bool {
 
 func (a Attempt) rules() store.Rules {
 	rules := store.Rules{BadSave: policy.ResponseTo(a.spec(), policy.BadSave), StalePointer: policy.ResponseTo(a.spec(), policy.StalePointer)}
-	rules.FromJob = a.options().GetFromJobId()
+	rules.FromJob, rules.IsJudged = a.options().GetFromJobId(), policy.IsJudged(a.spec())
 	if a.Order.GetRestartClass() == apiv1.FailureClass_FAILURE_CLASS_USER_CODE {
 		rules.FailedAttempt = a.Order.GetFence().GetAttempt() - 1
 	}

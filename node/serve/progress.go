@@ -7,6 +7,7 @@ import (
 
 	"connectrpc.com/connect/v2"
 
+	"github.com/muster-hpc/muster/ops/host/procstat"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -29,7 +30,11 @@ func (s progressService) Heartbeat(ctx context.Context, req *nodev1.HeartbeatReq
 	if err != nil {
 		return nil, err
 	}
-	notice, err := s.host.Heartbeat(cred.Uid, req)
+	sender := int(cred.Pid)
+	if caller, err := procstat.Read(sender); err == nil && caller.Name == "muster" { // The command speaks for its parent.
+		sender = caller.Parent
+	}
+	notice, err := s.host.Heartbeat(cred.Uid, sender, req)
 	job := fmt.Sprintf("job %d", req.GetJobId())
 	switch {
 	case errors.Is(err, ErrNotOwner):

@@ -100,7 +100,7 @@ type Host interface {
 	GPUUsage(job uint32) (_ *apiv1.GpuUsage, gpus uint32)
 	// Heartbeat takes in that a job makes progress, told by a process of the user, and returns the notice that the job was given, nil if none.
 	// ErrNoAttempt, ErrNotOwner.
-	Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Notice, error)
+	Heartbeat(uid uint32, pid int, req *nodev1.HeartbeatRequest) (*apiv1.Notice, error)
 	// Status describes the agent.
 	Status() *nodev1.StatusResponse
 	// Lease is what is left of the node's lease, 0 if it has none; false while that is not known.

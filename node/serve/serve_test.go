@@ -105,7 +105,7 @@ func (s *stand) ResizeTerminal(_ context.Context, _, _, step, rows, columns uint
 	return nil
 }
 
-func (s *stand) Heartbeat(uid uint32, req *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
+func (s *stand) Heartbeat(uid uint32, _ int, req *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
 	switch {
 	case req.GetJobId() != 1:
 		return nil, ErrNoAttempt

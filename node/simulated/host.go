@@ -96,6 +96,6 @@ func (host) Usage(uint32, *uint32) ([]*nodev1.TaskUsage, bool) { return nil, fal
 
 func (host) GPUUsage(uint32) (*apiv1.GpuUsage, uint32) { return nil, 0 }
 
-func (host) Heartbeat(uint32, *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
+func (host) Heartbeat(uint32, int, *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
 	return nil, serve.ErrNoAttempt
 }

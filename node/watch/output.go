@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/node/watch/joblog"
+	"github.com/muster-hpc/muster/node/watch/trainers"
 	"github.com/muster-hpc/muster/proto/filepattern"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
@@ -197,6 +198,14 @@ func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.
 		ResumeStep:     order.GetResume().GetStep(),
 		HadProgress:    order.GetProgress().GetStep() > 0,
 		Processes:      func() map[uint32][]int { return w.listLogWriters(job.GetId()) },
+	}
+	if policy.IsJudged(job.GetSpec()) {
+		cfg.Stepped = func(steps []trainers.Steps) {
+			if watch := w.trainers.find(name); watch != nil {
+				watch.NoteSteps(steps)
+				watch.Report(ctx)
+			}
+		}
 	}
 	if cfg.IsFirstNode {
 		cfg.ProgressFile = w.progressFile(order)

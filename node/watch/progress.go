@@ -16,8 +16,11 @@ import (
 	"github.com/muster-hpc/muster/proto/suspension"
 )
 
-// Heartbeat counts a heartbeat of a running attempt. It does not block.
-func (w *Watcher) Heartbeat(at hook.Attempt, request *nodev1.HeartbeatRequest) {
+// Heartbeat counts a heartbeat of a running attempt, which the process pid has sent. It does not block.
+func (w *Watcher) Heartbeat(at hook.Attempt, pid int, request *nodev1.HeartbeatRequest) {
+	if watch := w.trainers.find(at.Name); watch != nil {
+		watch.NoteCaller(pid)
+	}
 	w.progress.Tend(w.describeProgress(at))
 	w.progress.HearDetails(at.Name, request)
 	w.progress.HearTraining(at.Name, request.GetStep())

@@ -63,6 +63,7 @@ type Watcher struct {
 	outputs     outputs
 	inspections inspections
 	gauges      gauges
+	trainers    trainerWatches
 }
 
 // New returns a Watcher that knows no attempt.
@@ -83,6 +84,7 @@ func (w *Watcher) Hook() hook.Hook {
 			w.tendGauge(ctx, at)
 			w.inspectHang(ctx, at)
 			w.tendProgress(at)
+			w.tendTrainers(ctx, at)
 			w.followOutput(ctx, at)
 		},
 		StepPrepared: func(ctx context.Context, step *nodev1.StepRecord) {
@@ -94,6 +96,7 @@ func (w *Watcher) Hook() hook.Hook {
 		BeforeStepReport: func(ctx context.Context, step hook.Step) {
 			if !isService(step.Record) {
 				w.readStepOutput(ctx, step)
+				w.reportTrainers(ctx, step)
 				w.reportTraining(ctx, step)
 			}
 		},
@@ -103,6 +106,7 @@ func (w *Watcher) Hook() hook.Hook {
 			w.reportLastLosses(ctx, at)
 			w.forgetInspections(at)
 		},
+		Forgotten: w.trainers.forget,
 	}
 }
 

@@ -17,6 +17,13 @@ func Observes(spec *apiv1.JobSpec) bool {
 // its saves. That changes nothing, so no rule turns it off.
 func Applies(spec *apiv1.JobSpec) bool { return spec.GetRecovery().GetAutoResume() || Observes(spec) }
 
+// IsJudged reports whether the leader judges the trainings of a job, which may be nil. Replica groups have diagnoses of their own,
+// and a job that was submitted below feature level 14 keeps the rules of its time.
+func IsJudged(spec *apiv1.JobSpec) bool {
+	isScript := spec.GetKind() == apiv1.JobKind_JOB_KIND_BATCH && spec.Recovery.GetGroupSize() == 0
+	return isScript && Applies(spec) && spec.Recovery.Trainings != apiv1.Trainings_TRAININGS_UNSPECIFIED
+}
+
 // ResponseTo returns what follows a finding of a kind in a job, which may be nil.
 func ResponseTo(spec *apiv1.JobSpec, kind apiv1.FindingKind) apiv1.Response {
 	chosen := min(findRule(spec.GetRecovery().GetPolicy().GetRules(), kind), mostByOptions(spec, kind))

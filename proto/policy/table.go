@@ -49,7 +49,7 @@ type Row struct {
 var Rows = []Row{
 	{Crash, "crash", "The script fails, or runs out of memory.",
 		"restart the job on its nodes, and hold it after `--stalled-tries` restarts without progress", Act},
-	{FailedStep, "failed-step", "A training fails, ends in an uncaught error or leaves a torn save. The script exits with 0 or requeues the job, " +
+	{FailedStep, "failed-step", "A training has not ended well. The script exits with 0, requeues the job or goes on to the next stage, " +
 		"and has neither retried the training nor submitted a successor.",
 		"end the other ranks of a failed `srun` at once, and treat the attempt as a crash", Act},
 	{Standstill, "standstill", "A job that has trained shows no progress, and no node shows work.",
@@ -61,7 +61,7 @@ var Rows = []Row{
 		"kill the attempt, reject that training's saves since its last good loss, and restart the job", Act},
 	{NaNWeights, "nan-weights", "A sample of a save's weights has NaN.",
 		"kill the attempt, reject that save, and restart the job", Act},
-	{RepeatedNaN, "repeated-nan", "A training diverges where it did in the attempt before.",
+	{RepeatedNaN, "repeated-nan", "A trial of a declared sweep diverges, although a divergence has restarted the job before.",
 		"kill only that `srun`, so that a sweep goes on", Act},
 	{FailureLine, "failure-line", "A line of output matches the job's `--failure-pattern`.",
 		"kill the attempt, reject the saves since its last progress, and restart the job", Act},
@@ -80,7 +80,8 @@ var Rows = []Row{
 	{OldSave, "old-save", "A series has more saves than `--checkpoint-keep`, and no link names the oldest.",
 		"delete the oldest save", Act},
 	{LoadedBadSave, "loaded-bad-save",
-		"The program resumes, or would resume, from a save that was rejected. Or it resumes within a divergence and still prints NaN.",
+		"The program resumes, or would resume, from a save that was rejected. Or it resumes within a divergence and still prints NaN. " +
+			"Or the script skips an unfinished training.",
 		"kill the attempt and hold the job", Act},
 	{LostSaves, "lost-saves", "At a restart, the requested save or every loadable one is gone, or the program could overwrite it.",
 		"copy an endangered save, and hold the job instead of letting it start from the beginning", Act},

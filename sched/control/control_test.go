@@ -521,7 +521,7 @@ func TestTheMajorityOfDigestsIsRight(t *testing.T) {
 		{map[string]uint64{"a": 1, "l": 2}, nil, false},
 		{map[string]uint64{}, nil, false},
 	} {
-		if j := judge(c.found, voters); !slices.Equal(j.wrong, c.wrong) || j.undecided != c.undecided {
+		if j := compareDigests(c.found, voters); !slices.Equal(j.wrong, c.wrong) || j.undecided != c.undecided {
 			t.Errorf("%v: %+v", c.found, j)
 		}
 	}

@@ -70,7 +70,7 @@ func (r *leaderTerm) compare(ctx context.Context, index uint64) {
 	if ctx.Err() != nil {
 		return
 	}
-	v := judge(found, voters)
+	v := compareDigests(found, voters)
 	if v.undecided {
 		r.blockedAt = index
 		r.block(fmt.Sprintf("at index %d the controllers' states differ and no majority agrees (%s): scheduling is halted; compare backups, and "+
@@ -149,9 +149,9 @@ type judgement struct {
 	undecided bool
 }
 
-// judge finds the majority of the voters and who differs from it. Learners can be wrong but have no vote. Members that did not
+// compareDigests finds the majority of the voters and who differs from it. Learners can be wrong but have no vote. Members that did not
 // answer have no say.
-func judge(found map[string]uint64, voters map[string]bool) judgement {
+func compareDigests(found map[string]uint64, voters map[string]bool) judgement {
 	count, votes := map[uint64]int{}, 0
 	for id, voter := range voters {
 		if !voter {

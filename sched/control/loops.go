@@ -37,6 +37,7 @@ func (r *leaderTerm) loops() []loop {
 		{name: "reservations", begin: r.beginUpkeep, every: reserveEvery},
 		{name: "refill", begin: beginRefill, every: reserveEvery, followsChanges: true},
 		{name: "dependencies", begin: beginResolving, every: time.Second, followsChanges: true},
+		{name: "verdicts", begin: r.beginJudging, every: judgeEvery, followsChanges: true},
 		{name: "runs", begin: r.beginRuns, every: reviewRunsEvery},
 		{name: "advice", begin: r.beginAdvice, every: adviseEvery},
 		{name: "charge", begin: beginCharging, every: chargeEvery},

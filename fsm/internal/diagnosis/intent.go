@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -73,4 +74,19 @@ func IsFailureByDesign(c Case, d *apiv1.Diagnosis) bool {
 // HasSavedFurther reports whether an attempt that has ended has saved a checkpoint that is further in training.
 func HasSavedFurther(v *state.View, a *apiv1.Attempt) bool {
 	return progressOfAttempt(v, v.Job(a.JobId), a) == Saved
+}
+
+// HasTrainedFurther keeps a program that starts over each time from being requeued for ever.
+func HasTrainedFurther(v *state.View, a *apiv1.Attempt) bool {
+	before := records.LastStartedBefore(v, a)
+	isLoggedFurther := a.TrainingEnd.GetLoggedStep() > before.GetTrainingEnd().GetLoggedStep()
+	mayHaveSavedUnseen := a.TrainingEnd.GetLoggedStep() == 0 && HasProgressed(v, EndedNow(v, a))
+	return before == nil || isLoggedFurther || mayHaveSavedUnseen || HasSavedFurther(v, EndedNow(v, a))
+}
+
+// EndedNow returns a copy of a running attempt for the questions that are asked of one that has ended.
+func EndedNow(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
+	ended := state.CopyAttempt(a)
+	ended.EndTime = v.Now()
+	return ended
 }

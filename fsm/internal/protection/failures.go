@@ -8,7 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
-	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/level"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -118,7 +118,7 @@ func (e *evidence) judgeCrash(a *apiv1.Attempt) *check {
 		return proto.CloneOf(c)
 	}
 	// Where steps decide the outcome, a failed last step of a completed job was not its training.
-	hasIgnoredStep := hasWarning(a, apiv1.AttemptWarning_KIND_FAILED_STEP) && !trainings.DecidesOutcome(e.job.Spec)
+	hasIgnoredStep := hasWarning(a, apiv1.AttemptWarning_KIND_FAILED_STEP) && !scripts.DecidesOutcome(e.job.Spec)
 	if hasIgnoredStep || hasWarning(a, apiv1.AttemptWarning_KIND_UNCAUGHT_ERROR) {
 		return noWithRemedy("the script exited with 0 after a crash", "begin the script with: set -eo pipefail")
 	}

@@ -40,7 +40,8 @@ func IsRepeated(v *state.View, job uint32, r *apiv1.RestartRequest) bool {
 // changesOf returns the part of a request that changes the specification.
 func changesOf(r *apiv1.RestartRequest) *apiv1.RestartRequest {
 	return &apiv1.RestartRequest{
-		ScriptBlob: r.GetScriptBlob(), Arguments: r.GetArguments(), EnvironmentBlob: r.GetEnvironmentBlob(), Recovery: r.GetRecovery(),
+		ScriptNamesCheckpoint: cmp.Or(r, &apiv1.RestartRequest{}).ScriptNamesCheckpoint,
+		ScriptBlob:            r.GetScriptBlob(), Arguments: r.GetArguments(), EnvironmentBlob: r.GetEnvironmentBlob(), Recovery: r.GetRecovery(),
 		Checkpoint: r.GetCheckpoint(), AutomaticRecovery: r.GetAutomaticRecovery(),
 	}
 }
@@ -61,7 +62,7 @@ func Changed(spec *apiv1.JobSpec, requests ...*apiv1.RestartRequest) *apiv1.JobS
 			spec.CommandLine = "" // It names the old script and arguments.
 		}
 		if r.GetScriptBlob() != "" {
-			spec.ScriptBlob, spec.ScriptNamesCheckpoint = r.ScriptBlob, nil
+			spec.ScriptBlob, spec.ScriptNamesCheckpoint = r.ScriptBlob, r.ScriptNamesCheckpoint
 		}
 		spec.EnvironmentBlob = cmp.Or(r.GetEnvironmentBlob(), spec.EnvironmentBlob)
 		spec.AutomaticRecovery = spec.AutomaticRecovery || r.GetAutomaticRecovery()
@@ -150,7 +151,8 @@ func checkChanges(tx txn.Tx, job *apiv1.Job, r *apiv1.RestartRequest) *apiv1.Err
 func Merge(tx txn.Tx, known *apiv1.RequestedRestart, r *apiv1.RestartRequest) *apiv1.RequestedRestart {
 	next, before := cmp.Or(proto.CloneOf(known), &apiv1.RequestedRestart{}), changesOf(known.GetPending())
 	next.Pending = &apiv1.RestartRequest{
-		ScriptBlob: cmp.Or(r.ScriptBlob, before.ScriptBlob), EnvironmentBlob: cmp.Or(r.EnvironmentBlob, before.EnvironmentBlob),
+		ScriptNamesCheckpoint: cmp.Or(r.ScriptNamesCheckpoint, before.ScriptNamesCheckpoint),
+		ScriptBlob:            cmp.Or(r.ScriptBlob, before.ScriptBlob), EnvironmentBlob: cmp.Or(r.EnvironmentBlob, before.EnvironmentBlob),
 		Arguments: cmp.Or(r.Arguments, before.Arguments), Recovery: cmp.Or(r.Recovery, before.Recovery),
 		Checkpoint: cmp.Or(r.Checkpoint, before.Checkpoint), AutomaticRecovery: r.AutomaticRecovery || before.AutomaticRecovery,
 	}

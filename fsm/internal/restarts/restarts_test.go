@@ -11,7 +11,8 @@ func TestWhatIsKnownOfAScriptGoesWithThatScript(t *testing.T) {
 	if changed := Changed(spec, nil, &apiv1.RestartRequest{EnvironmentBlob: "new"}); !changed.GetScriptNamesCheckpoint() {
 		t.Errorf("with other variables: %v", changed)
 	}
-	if changed := Changed(spec, &apiv1.RestartRequest{ScriptBlob: "new"}); changed.ScriptNamesCheckpoint != nil {
+	other := changesOf(&apiv1.RestartRequest{ScriptBlob: "new", ScriptNamesCheckpoint: new(false)})
+	if changed := Changed(spec, other); changed.ScriptNamesCheckpoint == nil || *changed.ScriptNamesCheckpoint {
 		t.Errorf("with another script: %v", changed)
 	}
 }

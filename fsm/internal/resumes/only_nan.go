@@ -4,10 +4,13 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/internal/trainings/released"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file finds a save that has diverged unnoticed: it could not be sampled, and an earlier job or too few lines had its NaN.
@@ -39,7 +42,7 @@ func FindLoaded(a *apiv1.Attempt) *apiv1.ResumePoint {
 // pointsToSave reports whether the save from which an attempt has started is the likely cause of its NaN.
 func pointsToSave(v *state.View, a *apiv1.Attempt) bool {
 	writer := v.Attempt(a.JobId, a.Resume.GetAttempt())
-	if mayAlwaysPrintNaN := writer != nil && !slices.ContainsFunc(writer.Samples, hasLoss); mayAlwaysPrintNaN || trainings.HasDroppedTrial(v, a) {
+	if mayAlwaysPrintNaN := writer != nil && !slices.ContainsFunc(writer.Samples, hasLoss); mayAlwaysPrintNaN || scripts.HasDroppedTrial(v, a) {
 		return false
 	}
 	if bad := writer.GetBadOutput(); bad != nil && !bad.IsFailureLine { // The save was too close to that divergence to tell.
@@ -59,7 +62,7 @@ func pointsToSave(v *state.View, a *apiv1.Attempt) bool {
 // namesEarlierTraining reports whether an attempt's resume point is of a training that was over when a later one diverged.
 func namesEarlierTraining(v *state.View, a *apiv1.Attempt) bool {
 	writer := v.Attempt(a.JobId, a.Resume.GetAttempt())
-	return v.Level() >= level.SoundResumes && writer != nil && trainings.SavedBeforeBadOutput(v, writer)[a.Resume.Path]
+	return v.Level() >= level.SoundResumes && writer != nil && trainings.PrecedesBadOutput(v, writer, a.Resume.Path)
 }
 
 // JudgeIdleRestart is for an attempt that has succeeded. It returns a failure if the job's last training has diverged, and this
@@ -68,10 +71,11 @@ func JudgeIdleRestart(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	if v.Level() < level.SoundResumes || !isLoadWatched(v, a, 0) {
 		return nil
 	}
-	if _, _, wasReleased := sinceLastRun(v, a); !wasReleased && trainings.HasSkippedRejectedStage(v, a) {
+	_, _, wasReleased := sinceLastRun(v, a)
+	if !wasReleased && !policy.IsJudged(v.Job(a.JobId).Spec) && released.HasSkippedRejectedStage(v, a) {
 		return &apiv1.BadOutput{Message: "its script has skipped a training whose saves were rejected, perhaps for a file that marks it as done"}
 	}
-	last := trainings.FindLastTrained(v, a)
+	last := scripts.FindLastTrained(v, a)
 	bad := last.GetBadOutput()
 	if last == a || bad == nil || bad.IsFailureLine {
 		return nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -20,7 +21,7 @@ func JudgeLoadedSave(v *state.View, a *apiv1.Attempt, steps []uint64, isRejected
 	if len(steps) < 2 || steps[1] <= steps[0] || !hasResumedLater(a) || !isLoadWatched(v, a, steps[0]) {
 		return nil
 	}
-	if v.Level() >= level.SoundResumes && trainings.HasDroppedTrial(v, a) { // The first steps were those of that trial.
+	if v.Level() >= level.SoundResumes && scripts.HasDroppedTrial(v, a) { // The first steps were those of that trial.
 		return nil
 	}
 	// A log that counts something else than the saves' names is far from all of them.
@@ -49,7 +50,7 @@ func JudgeLastingDivergence(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	if !showsOnlyNaN || !isLoadWatched(v, a, a.FirstTrainingStep) {
 		return nil
 	}
-	if trainings.HasDroppedTrial(v, a) { // That trial is dealt with, and the warning is not about the next one.
+	if scripts.HasDroppedTrial(v, a) { // That trial is dealt with, and the warning is not about the next one.
 		return nil
 	}
 	hasBegunWithNaN := a.Progress != nil && !slices.ContainsFunc(a.Samples, hasLoss)
@@ -78,7 +79,7 @@ func HasBegunWithNaNSinceDivergence(v *state.View, a *apiv1.Attempt) bool {
 		return false
 	}
 	for a != nil && !slices.ContainsFunc(a.Samples, hasLoss) {
-		a = trainings.FindPrevious(v, a)
+		a = scripts.FindPrevious(v, a)
 		if bad := a.GetBadOutput(); bad != nil && !bad.IsFailureLine && len(a.Samples) > 0 && hasLoss(a.Samples[0]) {
 			return true
 		}

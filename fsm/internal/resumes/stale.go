@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
-	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/internal/trainings/released"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
@@ -17,20 +17,19 @@ func describeStaleStage(v *state.View, lastRun *apiv1.Attempt) string {
 	if lastRun == nil || !policy.Acts(v.Job(lastRun.JobId).Spec, policy.BadSave) {
 		return ""
 	}
-	hint := ""
-	if trainings.MayBeUndeclaredSweep(v, lastRun) {
-		hint = trainings.SweepHint
+	if policy.IsJudged(v.Job(lastRun.JobId).Spec) {
+		return lastRun.Verdict.GetHoldMessage()
 	}
 	const cause = "held: its script went on to a later stage although a training had not finished"
 	job := lastRun.JobId
-	for _, series := range trainings.ListStaleStages(v, lastRun) {
+	for _, series := range released.ListStaleStages(v, lastRun) {
 		switch {
 		case series[0].FoundDirectory != "":
 			return fmt.Sprintf("%s, and Muster moves no files without --checkpoint-dir; run: muster restart %d --now %s "+
-				"(to set that stage's saves aside)", cause, job, checkpoint.DeclaringOptions(v.Ledger(job))) + hint
+				"(to set that stage's saves aside)", cause, job, checkpoint.DeclaringOptions(v.Ledger(job)))
 		case !isOutOfSight(series, lastRun):
 			return fmt.Sprintf("%s; remove that stage's saves and their copies (muster checkpoint list %d shows them as skipped), "+
-				"and run: muster release %d", cause, job, job) + hint
+				"and run: muster release %d", cause, job, job)
 		}
 	}
 	return ""

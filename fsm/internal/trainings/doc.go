@@ -1,9 +1,7 @@
-// Package trainings works out which steps of a script are trainings, from when they ran and when the job saved or
-// reported progress. It says whether a training has failed or was interrupted although the script succeeded, whether it
-// is a trial of a sweep, and which checkpoint belongs to a step if the script has several trainings.
+// Package trainings answers Apply's questions about a job's trainings.
 //
-// Invariants: it stores nothing, so a save that is found late counts like any other. Without evidence about a step, the
-// step is no training, and gets the checkpoint that the script got.
+// For a job that the leader judges, the answers come from its stored verdicts and its declaration. Any other job gets those of
+// package released.
 //
-// fsm calls it from feature level 11 on. It changes no state.
+// Invariants: it changes no state, and draws no conclusion that package judge could draw.
 package trainings

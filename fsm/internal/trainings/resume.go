@@ -1,149 +1,143 @@
 package trainings
 
 import (
-	"path"
+	"cmp"
 	"slices"
 	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint"
-	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
+	"github.com/muster-hpc/muster/fsm/internal/trainings/released"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
-// maxCompared bounds the checkpoints whose writers are compared with a new step.
-const maxCompared = 16
+// This file gives each srun of a script the checkpoint of its own training. A step is known again by its exact command, and
+// failing that by its place in the script.
 
-// GiveOwnCheckpoint is for a step that is about to be stored. The script passes one checkpoint to all its steps. If
-// another training has saved that one, the step gets its own newest instead, or none. It reports whether the step's
-// command still names the other's checkpoint.
+const (
+	// maxSearchedAttempts and maxSearchedSteps bound the work of Apply.
+	maxSearchedAttempts, maxSearchedSteps = 16, 256
+	maxEnvironmentBytes                   = 32 << 10
+)
+
+// attemptVariables begin the names of variables that describe an attempt.
+var attemptVariables = []string{"SLURM", "MUSTER_", "MASTER_", "CUDA_", "GPU_"}
+
+// GiveOwnCheckpoint is for a step that is about to be stored. The script passes one checkpoint to all its steps. If another
+// training has saved that one, the step gets its own newest instead, or none. It reports whether the step's command still names
+// the other's checkpoint.
 func GiveOwnCheckpoint(v *state.View, a *apiv1.Attempt, record *apiv1.Step) (namesOthers bool) {
-	if a.Resume == nil || a.Resume.Found || record.Spec.Group != nil || record.Id >= maxSteps {
+	if !isJudged(v, a.JobId) {
+		return released.GiveOwnCheckpoint(v, a, record)
+	}
+	// A job may continue one that was not judged. Only the released rules know that one's steps.
+	if slices.ContainsFunc(listEarlierAttempts(v, a), func(earlier *apiv1.Attempt) bool { return earlier.Verdict == nil }) {
+		return released.GiveOwnCheckpoint(v, a, record)
+	}
+	if a.Resume == nil || a.Resume.Found || record.Spec.Group != nil || record.Id >= maxSearchedSteps {
 		return false
 	}
-	job := v.Job(a.JobId)
-	if record.Resume = ownResumePoint(v, a, newStep(v, a, record)); record.Resume == nil {
+	if record.Resume = findOwnResumePoint(v, a, record); record.Resume == nil {
 		return false
 	}
 	for _, part := range append([]*apiv1.StepSpec{record.Spec}, record.Spec.Parts...) {
-		part.Args = withResumePoint(part.Args, job, a.Resume, record.Resume)
+		part.Args = scripts.WithResumePoint(part.Args, v.Job(a.JobId), a.Resume, record.Resume)
 	}
 	return slices.ContainsFunc(record.Spec.Args, func(arg string) bool { return strings.Contains(arg, a.Resume.Path) })
 }
 
-// ownResumePoint returns nil if the step is to keep the attempt's resume point, and an empty one if it is to have none.
-func ownResumePoint(v *state.View, a *apiv1.Attempt, s *step) *apiv1.ResumePoint {
-	owner, besideOwner := writerOf(v, a.JobId, a.Resume)
-	if owner == nil {
+// findOwnResumePoint returns nil if a step is to keep the attempt's resume point, and an empty one if it is to have none.
+func findOwnResumePoint(v *state.View, a *apiv1.Attempt, s *apiv1.Step) *apiv1.ResumePoint {
+	var earlier []srun
+	for _, before := range slices.Backward(listEarlierAttempts(v, a)) {
+		steps := listSruns(v, before)
+		for _, step := range slices.Backward(steps[:min(len(steps), maxSearchedSteps)]) {
+			earlier = append(earlier, describeSrun(v, before, step))
+		}
+	}
+	resumed := checkpoint.HashDirectory(a.Resume.Path)
+	at := slices.IndexFunc(earlier, func(e srun) bool { return e.directory == resumed })
+	if at < 0 {
 		return nil
 	}
-	knowsFailedTrials := v.Level() >= level.EarlierTrainings
-	// A script goes on after a failed step either with a retry, or with another training.
-	finished := slices.DeleteFunc(stepsOf(v, a), func(earlier *step) bool {
-		isGivenUp := knowsFailedTrials && state.StepEnded(earlier.State) && !s.retries(earlier, owner)
-		return !earlier.hasCompleted() && !isGivenUp
-	})
-	// claimTo is the step's likeness to a training, unless a step with as good a claim has finished that training.
-	claimTo := func(training *step) likeness {
-		if claim := s.likenessTo(training); claim >= sameButForNumbers && claim > training.bestLikeness(finished) {
-			return claim
+	owner, own := earlier[at], findCounterpart(v, describeSrun(v, a, s), earlier)
+	switch {
+	case own.Step == nil: // A step before the training may need its checkpoint, for example to copy it.
+		hasRunOwner := func(before *apiv1.Step) bool {
+			return state.StepEnded(before.State) && findCounterpart(v, describeSrun(v, a, before), earlier).directory == resumed
 		}
-		return unlike
-	}
-	var own *apiv1.ResumePoint
-	best := claimTo(owner)
-	for _, c := range newestOfOtherSeries(v, a) {
-		writer, _ := writerOf(v, a.JobId, checkpoint.Point(c))
-		if writer == nil || claimTo(writer) <= best {
-			continue
+		if !slices.ContainsFunc(listSruns(v, a), hasRunOwner) {
+			return nil
 		}
-		// One training may save to a new directory in each attempt. It is another one only if both ran in one attempt.
-		if writer.bestLikeness(besideOwner) > max(writer.likenessTo(owner), sameProgram) {
-			own, best = checkpoint.Point(c), claimTo(writer)
-		}
-	}
-	if own != nil {
-		return own
-	}
-	// A step before the training may need its checkpoint, for example to copy it. For a step after it, it is out of date.
-	followsNow := best == unlike && owner.bestLikeness(finished) >= sameButForNumbersAndPlace
-	followedBefore := slices.ContainsFunc(besideOwner, func(other *step) bool {
-		return owner.hasCompleted() && other.from >= owner.until && s.likenessTo(other) > max(best, sameProgram)
-	})
-	wasOtherTrial := knowsFailedTrials && slices.ContainsFunc(besideOwner, func(other *step) bool {
-		isTrial := (other.hasTrained || HasFailed(other.Step)) && other.likenessTo(owner) >= sameProgram && !other.overlaps(owner)
-		return isTrial && s.likenessTo(other) >= sameCommand && other.isLikelier(owner, s)
-	})
-	if followsNow || followedBefore || wasOtherTrial {
-		return &apiv1.ResumePoint{}
-	}
-	return nil
-}
-
-// retries reports whether a step repeats an earlier one, and has as good a claim to a training of an earlier attempt.
-func (s *step) retries(earlier, training *step) bool {
-	return s.likenessTo(earlier) >= sameCommand && !earlier.isLikelier(s, training)
-}
-
-// writerOf returns the step that has saved a checkpoint, and the other steps of its attempt; nil if that is not known.
-func writerOf(v *state.View, job uint32, p *apiv1.ResumePoint) (writer *step, others []*step) {
-	a := v.Attempt(job, p.Attempt)
-	if p.Attempt == 0 {
-		earlierJob := v.Job(job).Spec.Checkpoint.GetFromJobId()
-		for _, c := range v.Ledger(earlierJob) {
-			if c.Path == p.Path {
-				a = v.Attempt(earlierJob, c.Fence.GetAttempt())
+	case own.directory == resumed:
+		return nil
+	case own.directory != 0:
+		for _, c := range checkpoint.Candidates(v.Ledger(a.JobId), v.Job(a.JobId).Spec.Checkpoint) {
+			if checkpoint.HashDirectory(c.Path) == own.directory && c.Fence.GetAttempt() < a.Number {
+				return checkpoint.Point(c)
 			}
 		}
+	case own.TrainingDirectory == nil && own.Id < owner.Id && !scripts.HasFailed(own.Step):
+		return nil
 	}
-	if a == nil {
-		return nil, nil
-	}
-	// The ledger may have a later save at the same path by now.
-	save := &apiv1.Checkpoint{Path: p.Path, ModifyTime: p.SaveTime}
-	steps := stepsOf(v, a)
-	attributeSaves(steps, []*apiv1.Checkpoint{save})
-	for _, s := range steps {
-		if slices.Contains(s.saves, save) {
-			writer = s
-		} else {
-			others = append(others, s)
-		}
-	}
-	return writer, others
+	return &apiv1.ResumePoint{}
 }
 
-// newestOfOtherSeries returns the best checkpoint of each series but the one from which the attempt resumes.
-func newestOfOtherSeries(v *state.View, a *apiv1.Attempt) (newest []*apiv1.Checkpoint) {
-	resumed := &apiv1.Checkpoint{Path: a.Resume.Path, Step: a.Resume.Step}
-	candidates := append(checkpoint.Candidates(v.Ledger(a.JobId), v.Job(a.JobId).Spec.Checkpoint), resumed)
-	series := checkpoint.Series(candidates)
-	isSeen := map[string]bool{series[len(series)-1]: true}
-	for i, c := range candidates {
-		if !isSeen[series[i]] && c.Fence.GetAttempt() < a.Number && len(newest) < maxCompared {
-			newest = append(newest, c)
-			isSeen[series[i]] = true
-		}
-	}
-	return newest
+// srun is a step with the words of its command.
+type srun struct {
+	*apiv1.Step
+	command []string
+	// directory is that of its training's saves; 0 if none is known. A step that had nothing left to do has only been given one.
+	directory uint64
 }
 
-// CannotBeToldApart reports whether an attempt's resume arguments may reach the wrong training: one step, or the script
-// itself, has saved in one directory and then counted anew in another.
-func CannotBeToldApart(v *state.View, a *apiv1.Attempt) bool {
-	if len(resumeArgs(v.Job(a.JobId), a.Resume)) == 0 {
-		return false
+func describeSrun(v *state.View, a *apiv1.Attempt, s *apiv1.Step) srun {
+	described := srun{s, append(scripts.CommandOf(v.Job(a.JobId), a, s), s.Spec.WorkDir), s.GetTrainingDirectory()}
+	if given := s.Resume.GetPath(); given != "" {
+		described.directory = cmp.Or(described.directory, checkpoint.HashDirectory(given))
 	}
-	owner, _ := writerOf(v, a.JobId, a.Resume)
-	dir := path.Dir(a.Resume.Path)
-	return slices.ContainsFunc(newestOfOtherSeries(v, a), func(last *apiv1.Checkpoint) bool {
-		isEarlierTraining := func(first *apiv1.Checkpoint) bool { return first.Step <= last.Step && savedAt(first) > savedAt(last) }
-		first := slices.IndexFunc(v.Ledger(a.JobId), func(c *apiv1.Checkpoint) bool { return path.Dir(c.Path) == dir })
-		isElsewhere := last.Fence.GetAttempt() == a.Resume.Attempt && withoutDigits(path.Dir(last.Path)) != withoutDigits(dir)
-		if !isElsewhere || last.WeightsOnly || !isEarlierTraining(v.Ledger(a.JobId)[first]) {
-			return false
-		}
-		writer, _ := writerOf(v, a.JobId, checkpoint.Point(last))
-		return writer == nil || owner == nil || writer.Id == owner.Id
+	return described
+}
+
+// listEarlierAttempts returns the last ones before a that have trained. They may be of the job that it continues.
+func listEarlierAttempts(v *state.View, a *apiv1.Attempt) []*apiv1.Attempt {
+	all := slices.Collect(v.Attempts(v.Job(a.JobId).Spec.Checkpoint.GetFromJobId()))
+	all = slices.DeleteFunc(slices.AppendSeq(all, v.Attempts(a.JobId)), func(other *apiv1.Attempt) bool {
+		return other.State != records.AttemptEnded || !scripts.HasTrained(other)
+	})
+	return all[max(0, len(all)-maxSearchedAttempts):]
+}
+
+// findCounterpart returns the earlier step that stands for the same line of the script, or the zero value. The latest are first.
+func findCounterpart(v *state.View, s srun, earlier []srun) srun {
+	isAtSamePlace := func(e srun) bool { return e.Id == s.Id }
+	likely := prefer(earlier, func(e srun) bool { return slices.Equal(e.command, s.command) })
+	if !slices.Equal(likely[0].command, s.command) { // It may have a date or a port in it.
+		likely = slices.DeleteFunc(slices.Clone(earlier), func(e srun) bool { return !isAtSamePlace(e) || e.Spec.Name != s.Spec.Name })
+	}
+	variables := listVariables(v, s.Step)
+	likely = prefer(likely, func(e srun) bool { return slices.Equal(listVariables(v, e.Step), variables) })
+	likely = prefer(likely, isAtSamePlace)
+	likely = prefer(likely, func(e srun) bool { return e.directory != 0 })
+	likely = prefer(likely, func(e srun) bool { return e.TrainingDirectory != nil })
+	return append(likely, srun{})[0]
+}
+
+// prefer returns the wanted steps, or all if none is wanted.
+func prefer(all []srun, isWanted func(srun) bool) []srun {
+	if wanted := slices.DeleteFunc(slices.Clone(all), func(s srun) bool { return !isWanted(s) }); len(wanted) > 0 {
+		return wanted
+	}
+	return all
+}
+
+// listVariables returns a step's NAME=value in order, without those that describe its attempt.
+func listVariables(v *state.View, s *apiv1.Step) []string {
+	data := v.Blob(s.Spec.EnvironmentBlob).GetData()
+	pairs := slices.Sorted(strings.SplitSeq(string(data[:min(len(data), maxEnvironmentBytes)]), "\x00"))
+	return slices.DeleteFunc(pairs, func(pair string) bool {
+		return slices.ContainsFunc(attemptVariables, func(prefix string) bool { return strings.HasPrefix(pair, prefix) })
 	})
 }

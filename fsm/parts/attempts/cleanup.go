@@ -10,6 +10,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 const interventionUnfenced = apiv1.Intervention_KIND_UNFENCED_NODES
@@ -43,14 +44,20 @@ func (m *Manager) ConfirmCleanupKeeping(a *apiv1.Attempt, node uint32, kept *api
 	m.State.PutAccounted(next, node)
 	m.State.Touch(node)
 	m.abandonSteps(next, node)
-	if len(next.Unaccounted) == 0 {
-		m.concludeAttempt(next)
+	if len(next.Unaccounted) != 0 {
+		return
 	}
+	// The verdict says which saves the restart must not load, and the diagnosis needs it.
+	if policy.IsJudged(m.State.Job(a.JobId).Spec) && a.StartTime != nil && a.FinalState != records.JobCompleted {
+		m.ChangeAttempt(m.State.Attempt(a.JobId, a.Number), func(a *apiv1.Attempt) { a.AwaitsVerdict = true })
+		return
+	}
+	m.Conclude(next)
 }
 
-// concludeAttempt ends an attempt whose cleanup every node has confirmed. Once that holds for all attempts of the job, the job takes the state
+// Conclude ends an attempt whose cleanup every node has confirmed. Once that holds for all attempts of the job, the job takes the state
 // decided at the last one's end. A later attempt may have been placed, and even have ended, while this one's cleanup was unconfirmed.
-func (m *Manager) concludeAttempt(a *apiv1.Attempt) {
+func (m *Manager) Conclude(a *apiv1.Attempt) {
 	a = m.Diagnoser.ConcludeEvidence(a)
 	m.RecordUnfencedNodes(a, nil)
 	next := state.CopyAttempt(a)

@@ -37,6 +37,7 @@ func (m *Manager) Finish(a *apiv1.Attempt, e outcome.Ending) {
 	forNode := e
 	e = m.Outcome.SpareUnstarted(a, e)
 	next := state.CopyAttempt(a)
+	next.AwaitsVerdict = false
 	next.PreemptedBy, e.Cancelled = m.chargePreemptor(a, e.Class)
 	m.NoteProgress(a)
 	job := m.State.Job(a.JobId)

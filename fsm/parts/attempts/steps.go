@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/jobroles"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // OrderStepEnd tells a step's nodes to end it. The first order's state and sentence stay.
@@ -102,20 +103,41 @@ func (m *Manager) stepOver(step *apiv1.Step, r outcome.StepResult) {
 	if m.State.Level() >= level.Launch {
 		end.At = step.EndTime
 	}
-	if stepsDecide {
+	isJudged := policy.IsJudged(job.Spec)
+	if stepsDecide && !isJudged {
 		a, end = outcome.FailForTraining(m.Tx, a, end)
 	}
-	failedOnNotice := end.Class == apiv1.FailureClass_FAILURE_CLASS_USER_CODE && m.Notices.IsToldToLeave(a) // Most programs save and exit with an error then.
-	if failedOnNotice || m.Notices.EndsAsPreempted(a, end.Class) {
-		end.Class, end.Message = records.ClassPreemption, a.Notice.Sentence
-	}
+	end = m.blameNotice(a, end)
 	isOwnExit := end.Class == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED || end.Class == records.ClassUserCode
 	if isOwnExit && records.IsNearTimeLimit(a, step.EndTime) {
 		end.Class, end.Message = records.ClassTimeLimit, "it exited after the notice of its time limit"
 	} else if isOwnExit && isCutOff {
 		end.Class, end.Message = records.ClassTimeLimit, m.DescribeOverTime(a)
 	}
+	if isJudged && end.Class == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
+		m.ChangeAttempt(a, func(a *apiv1.Attempt) { a.AwaitsVerdict = true })
+		return
+	}
 	a, end = outcome.CheckSuccess(m.Tx, a, end)
+	m.Diagnoser.FinishUnlessDrilled(outcome.ContinueUnfinished(m.Tx, a, end))
+}
+
+// blameNotice turns an end that a notice has caused into a preemption.
+func (m *Manager) blameNotice(a *apiv1.Attempt, end outcome.Ending) outcome.Ending {
+	failedOnNotice := end.Class == apiv1.FailureClass_FAILURE_CLASS_USER_CODE && m.Notices.IsToldToLeave(a) // Most programs save and exit with an error then.
+	if failedOnNotice || m.Notices.EndsAsPreempted(a, end.Class) {
+		end.Class, end.Message = records.ClassPreemption, a.Notice.Sentence
+	}
+	return end
+}
+
+// FinishJudged ends a running attempt as its verdict says.
+func (m *Manager) FinishJudged(a *apiv1.Attempt, end outcome.Ending) {
+	script := m.State.Step(a.JobId, a.Number, state.BatchStep)
+	end.At, end.Message = script.GetEndTime(), cmp.Or(end.Message, script.GetEndSentence())
+	if end.Class == records.ClassUserCode {
+		end = m.blameNotice(a, end)
+	}
 	m.Diagnoser.FinishUnlessDrilled(outcome.ContinueUnfinished(m.Tx, a, end))
 }
 

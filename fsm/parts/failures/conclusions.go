@@ -7,7 +7,9 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/permit"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/internal/trainings/released"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -56,11 +58,12 @@ func (m *Manager) warnOfFailedLastStep(a *apiv1.Attempt) *apiv1.Attempt {
 	if m.State.Level() < level.TrainingSteps || a.FinalState != records.JobCompleted {
 		return a
 	}
-	if spec := m.State.Job(a.JobId).Spec; trainings.IsScript(spec) && policy.ResponseTo(spec, policy.FailedStep) == policy.Warn {
+	spec := m.State.Job(a.JobId).Spec
+	if scripts.IsScript(spec) && !policy.IsJudged(spec) && policy.ResponseTo(spec, policy.FailedStep) == policy.Warn {
 		a, _ = outcome.FailForTraining(m.Tx, a, outcome.Ending{})
 	}
 	last := records.LastWorkStep(m.View(), a.JobId, a.Number)
-	if !trainings.HasFailed(last) || last.Divergence != nil || m.State.Job(a.JobId).Spec.Kind != apiv1.JobKind_JOB_KIND_BATCH {
+	if !scripts.HasFailed(last) || last.Divergence != nil || spec.Kind != apiv1.JobKind_JOB_KIND_BATCH {
 		return a
 	}
 	return m.Notices.Warn(a, apiv1.AttemptWarning_KIND_FAILED_STEP, fmt.Sprintf("the script exited with 0, but its last step, "+
@@ -69,8 +72,8 @@ func (m *Manager) warnOfFailedLastStep(a *apiv1.Attempt) *apiv1.Attempt {
 
 // SkipStaleStages is for an attempt that is ending or has ended.
 func SkipStaleStages(tx txn.Tx, a *apiv1.Attempt) {
-	if a.FinalState != records.JobCompleted {
-		ledger.SkipStale(tx, tx.State.Job(a.JobId), slices.Concat(trainings.ListStaleStages(tx.View(), a)...))
+	if job := tx.State.Job(a.JobId); a.FinalState != records.JobCompleted && !policy.IsJudged(job.Spec) {
+		ledger.SkipStale(tx, job, slices.Concat(released.ListStaleStages(tx.View(), a)...))
 	}
 }
 
@@ -78,7 +81,14 @@ func SkipStaleStages(tx txn.Tx, a *apiv1.Attempt) {
 // skip its last saves.
 func (m *Manager) skipAfterLateNaN(a *apiv1.Attempt) {
 	if outcome.IsRequeuedUndiagnosed(m.View(), a) {
-		ledger.SkipAfterBadOutput(m.Tx, a, trainings.SavedBeforeBadOutput(m.View(), a))
+		skipAfterBadOutput(m.Tx, a)
+	}
+}
+
+// skipAfterBadOutput leaves the saves of a judged job to its verdict.
+func skipAfterBadOutput(tx txn.Tx, a *apiv1.Attempt) {
+	if !policy.IsJudged(tx.State.Job(a.JobId).Spec) {
+		ledger.SkipAfterBadOutput(tx, a, released.SavedBeforeBadOutput(tx.View(), a))
 	}
 }
 

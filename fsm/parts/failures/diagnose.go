@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/internal/totals"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/ledger"
@@ -65,7 +66,7 @@ func caseOf(v *state.View, a *apiv1.Attempt, found *apiv1.Diagnosis) diagnosis.C
 		OwesNodes:             attempts.MustReleaseNodes(v, a, found.Symptom),
 		IsSuspendedByOperator: a.Suspension.GetByOperator(),
 	}
-	if c.Older != nil && (trainings.ResumesOtherTraining(v, a) || trainings.HasTornNextStage(v, a)) {
+	if c.Older != nil && (trainings.ResumesOtherTraining(v, a) || scripts.HasTornNextStage(v, a)) {
 		c.Older = nil
 	}
 	c.HasLoadedBadSave = resumes.HasLoadedBadSave(v, a)
@@ -194,7 +195,7 @@ func (m *Manager) DiagnoseIfDue(a *apiv1.Attempt, enforcesDeadlines bool) {
 }
 
 func (m *Manager) awaitsEvidence(a *apiv1.Attempt) bool {
-	return m.awaited.Any(a.Unaccounted, func(node uint32) bool { return isUnheard(m.View(), a, node) && !diagnosis.IsLost(m.State.Node(node)) })
+	return a.AwaitsVerdict || m.awaited.Any(a.Unaccounted, func(node uint32) bool { return isUnheard(m.View(), a, node) && !diagnosis.IsLost(m.State.Node(node)) })
 }
 
 // isUnheard reports whether a node that has not confirmed its cleanup has a part in the diagnosis, and is not known to have failed.
@@ -222,7 +223,7 @@ func (m *Manager) concludeDiagnosis(a *apiv1.Attempt) {
 	if a.Diagnosis.Symptom == records.ClassHang || a.BadOutput != nil { // Its tasks were killed, and whichever failed of that shows nothing.
 		more = []*apiv1.Evidence{diagnosis.OfBadOutput(a)}
 	}
-	ledger.SkipAfterBadOutput(m.Tx, a, trainings.SavedBeforeBadOutput(m.View(), a))
+	skipAfterBadOutput(m.Tx, a)
 	SkipStaleStages(m.Tx, a) // They are no progress.
 	for _, node := range a.Unaccounted {
 		if isUnheard(m.View(), a, node) {

@@ -5,7 +5,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/drills"
 	"github.com/muster-hpc/muster/fsm/internal/firsterrors"
 	"github.com/muster-hpc/muster/fsm/internal/incidents"
-	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -33,7 +33,7 @@ func (m *Manager) concludeFirstError(a *apiv1.Attempt) *apiv1.Attempt {
 	m.reportNodeError(a)
 	// A handler can print the same traceback, so the text alone does not fail a job.
 	isSilentCrash := a.FirstError != nil && !a.FirstError.TaskFailed && a.FinalState == records.JobCompleted
-	if isSilentCrash && trainings.DecidesOutcome(m.State.Job(a.JobId).Spec) {
+	if isSilentCrash && scripts.DecidesOutcome(m.State.Job(a.JobId).Spec) {
 		return m.Notices.Warn(a, apiv1.AttemptWarning_KIND_UNCAUGHT_ERROR, uncaughtErrorMessage)
 	}
 	return a

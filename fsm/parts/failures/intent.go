@@ -2,7 +2,9 @@ package failures
 
 import (
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/internal/trainings/released"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/parts/outcome"
 	"github.com/muster-hpc/muster/fsm/records"
@@ -18,12 +20,17 @@ func describeIntent(v *state.View, a *apiv1.Attempt, c *diagnosis.Case) {
 		return
 	}
 	mayHaveSaves := len(v.Ledger(job.Id)) > 0 || len(job.Spec.Checkpoint.GetDirectories()) > 0
-	c.IsNoTraining = !mayHaveSaves && trainings.FindLastTrained(v, a) == nil
-	c.IsOneOfMany = job.Status.ArrayJobId != 0 || trainings.IsScript(job.Spec) && trainings.MayHaveFailedInTrial(v, a)
-	if trainings.MayBeUndeclaredSweep(v, a) {
+	c.IsNoTraining = !mayHaveSaves && scripts.FindLastTrained(v, a) == nil
+	isJudged := policy.IsJudged(job.Spec)
+	if isJudged {
+		c.IsOneOfMany = job.Status.ArrayJobId != 0 || trainings.HasSweep(v, job.Id)
+	} else {
+		c.IsOneOfMany = job.Status.ArrayJobId != 0 || scripts.IsScript(job.Spec) && released.MayHaveFailedInTrial(v, a)
+	}
+	if a.Verdict.GetHasSeveral() && !trainings.HasSweep(v, job.Id) {
 		c.HoldHint = trainings.SweepHint
 	}
-	if c.IsOneOfMany && trainings.HasDroppedTrial(v, a) { // That save concerns only the trial, and holds no job.
+	if c.IsOneOfMany && scripts.HasDroppedTrial(v, a) { // That save concerns only the trial, and holds no job.
 		c.HasLoadedBadSave = false
 	}
 	if before.GetFailure() != records.ClassUserCode || before.FirstError.GetFingerprint() != c.Error.GetFingerprint() {
@@ -36,10 +43,18 @@ func describeIntent(v *state.View, a *apiv1.Attempt, c *diagnosis.Case) {
 	if result != resultOfScript(v, before) || wasKilled {
 		return
 	}
-	hasFailedTrial := trainings.Failed(v, a) != nil || trainings.FindHiddenCrash(v, a) != nil || trainings.HasDroppedTrial(v, a)
-	c.RepeatsFailedTrial = hasFailedTrial && a.BadOutput == nil && trainings.HasOnlyHopelessTrials(v, a, before)
-	c.FailsAfterTraining = trainings.HasFinished(v, before) && trainings.HasFinished(v, a)
-	if silent := trainings.FindSilentEnd(v, a); silent != nil && result == resultOfScript(v, silent) {
+	if isJudged {
+		c.RepeatsFailedTrial = a.Verdict.GetHasGivenUp() && a.BadOutput == nil
+		c.FailsAfterTraining = before.Verdict.GetHasFinished() && a.Verdict.GetHasFinished()
+		if a.Verdict.GetMayHaveFinished() {
+			c.MayFailAfterTraining, c.Older = true, nil
+		}
+		return
+	}
+	hasFailedTrial := released.Failed(v, a) != nil || released.FindHiddenCrash(v, a) != nil || scripts.HasDroppedTrial(v, a)
+	c.RepeatsFailedTrial = hasFailedTrial && a.BadOutput == nil && released.HasOnlyHopelessTrials(v, a, before)
+	c.FailsAfterTraining = released.HasFinished(v, before) && released.HasFinished(v, a)
+	if silent := released.FindSilentEnd(v, a); silent != nil && result == resultOfScript(v, silent) {
 		c.MayFailAfterTraining, c.Older = true, nil // It failed so before it had loaded its newest save.
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/permit"
-	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
+	"github.com/muster-hpc/muster/fsm/internal/trainings/released"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -17,8 +18,8 @@ import (
 	"github.com/muster-hpc/muster/proto/policy"
 )
 
-// This file keeps a job from completing whose script has exited with 0 although its last training was interrupted, has
-// crashed, or has left a bad result. A node reports the script's last lines and saves ahead of its end.
+// This file is for a job that the leader does not judge. It keeps the job from completing although its last training was
+// interrupted, has crashed, or has left a bad result. A node reports the script's last lines and saves ahead of its end.
 
 // successCheck returns the attempt, and its ending if that is no success after all.
 type successCheck func(txn.Tx, *apiv1.Attempt, Ending) (*apiv1.Attempt, Ending)
@@ -44,24 +45,24 @@ func CheckSuccess(tx txn.Tx, a *apiv1.Attempt, end Ending) (*apiv1.Attempt, Endi
 
 func continueInterrupted(tx txn.Tx, a *apiv1.Attempt, end Ending) (*apiv1.Attempt, Ending) {
 	v, spec := tx.View(), tx.State.Job(a.JobId).Spec
-	cue := trainings.FindObeyedCue(v, a)
-	if cue == trainings.NoCue || trainings.HasHandedOver(v, a) {
+	cue := released.FindObeyedCue(v, a)
+	if cue == released.NoCue || scripts.HasHandedOver(v, a) {
 		return a, end
 	}
 	next := end
 	switch cue {
-	case trainings.ByNotice:
-		next.Class, next.Message = records.ClassPreemption, trainings.DescribeExit(a)+" after a notice: "+a.Notice.Sentence
-	case trainings.ByLimitSignal:
-		next.Class, next.Message = records.ClassTimeLimit, trainings.DescribeExit(a)+" after the signal of its time limit"
+	case released.ByNotice:
+		next.Class, next.Message = records.ClassPreemption, scripts.DescribeExit(a)+" after a notice: "+a.Notice.Sentence
+	case released.ByLimitSignal:
+		next.Class, next.Message = records.ClassTimeLimit, scripts.DescribeExit(a)+" after the signal of its time limit"
 		// A rule that restarts the job, or the job's own, has given it a notice, so this can only be the site's rule to fail.
 		hasRule := slices.ContainsFunc(v.Settings().GetRecovery(), func(r *apiv1.RecoveryRule) bool { return r.Failure == records.ClassTimeLimit })
-		if spec.Requeue && !hasRule && hasTrainedFurther(v, a) {
+		if spec.Requeue && !hasRule && diagnosis.HasTrainedFurther(v, a) {
 			next.Class = records.ClassRequeued
 		}
-	case trainings.ByUserSignal:
-		next.Class, next.Message = records.ClassUserCode, trainings.DescribeExit(a)+" after a signal"
-		if spec.Requeue && hasTrainedFurther(v, a) {
+	case released.ByUserSignal:
+		next.Class, next.Message = records.ClassUserCode, scripts.DescribeExit(a)+" after a signal"
+		if spec.Requeue && diagnosis.HasTrainedFurther(v, a) {
 			next.Class, next.IsRestart = records.ClassRequeued, true
 		}
 	}
@@ -72,38 +73,23 @@ func continueInterrupted(tx txn.Tx, a *apiv1.Attempt, end Ending) (*apiv1.Attemp
 	return a, next
 }
 
-// hasTrainedFurther keeps a program that starts over each time from being requeued for ever.
-func hasTrainedFurther(v *state.View, a *apiv1.Attempt) bool {
-	before := records.LastStartedBefore(v, a)
-	isLoggedFurther := a.TrainingEnd.GetLoggedStep() > before.GetTrainingEnd().GetLoggedStep()
-	mayHaveSavedUnseen := a.TrainingEnd.GetLoggedStep() == 0 && diagnosis.HasProgressed(v, endedNow(v, a))
-	return before == nil || isLoggedFurther || mayHaveSavedUnseen || diagnosis.HasSavedFurther(v, endedNow(v, a))
-}
-
-// endedNow returns a copy of a running attempt for the questions that are asked of one that has ended.
-func endedNow(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
-	ended := state.CopyAttempt(a)
-	ended.EndTime = v.Now()
-	return ended
-}
-
 func failForHiddenCrash(tx txn.Tx, a *apiv1.Attempt, end Ending) (*apiv1.Attempt, Ending) {
 	v := tx.View()
-	if trainings.FindHiddenCrash(v, a) == nil || trainings.HasHandedOver(v, a) || hasOnlyHopelessTrials(v, a) {
+	if released.FindHiddenCrash(v, a) == nil || scripts.HasHandedOver(v, a) || hasOnlyHopelessTrials(v, a) {
 		return a, end
 	}
-	return failIfPermitted(tx, a, end, policy.FailedStep, trainings.DescribeExit(a)+", but its output ends in an uncaught error")
+	return failIfPermitted(tx, a, end, policy.FailedStep, scripts.DescribeExit(a)+", but its output ends in an uncaught error")
 }
 
 // hasOnlyHopelessTrials reports whether the trainings that have crashed in a running attempt are trials of a sweep that
 // always fail. The script's exit code then decides, as in Slurm.
 func hasOnlyHopelessTrials(v *state.View, a *apiv1.Attempt) bool {
-	return v.Level() >= level.IntendedFailures && !diagnosis.HasSavedFurther(v, endedNow(v, a)) &&
-		trainings.HasOnlyHopelessTrials(v, a, records.LastStartedBefore(v, a))
+	return v.Level() >= level.IntendedFailures && !diagnosis.HasSavedFurther(v, diagnosis.EndedNow(v, a)) &&
+		released.HasOnlyHopelessTrials(v, a, records.LastStartedBefore(v, a))
 }
 
 func failForFinalNaN(tx txn.Tx, a *apiv1.Attempt, end Ending) (*apiv1.Attempt, Ending) {
-	bad := trainings.FindFinalNaN(tx.View(), a)
+	bad := released.FindFinalNaN(tx.View(), a)
 	if bad == nil {
 		return a, end
 	}
@@ -121,7 +107,7 @@ func failForCloseCall(tx txn.Tx, a *apiv1.Attempt, end Ending) (*apiv1.Attempt, 
 	const evidence = "its program has found nothing left to train after a divergence, so its last save has diverged"
 	job := tx.State.Job(a.JobId)
 	for _, c := range ledger.ListCloseCalls(tx.View(), job) {
-		if !trainings.HasStoodStillAt(tx.View(), a, c) {
+		if !released.HasStoodStillAt(tx.View(), a, c) {
 			continue
 		}
 		if a, end = failIfPermitted(tx, a, end, policy.NaNLoss, evidence); end.Class == records.ClassUserCode {
@@ -132,8 +118,8 @@ func failForCloseCall(tx txn.Tx, a *apiv1.Attempt, end Ending) (*apiv1.Attempt, 
 }
 
 func failForTornSave(tx txn.Tx, a *apiv1.Attempt, end Ending) (*apiv1.Attempt, Ending) {
-	torn := trainings.FindTornLastSave(tx.View(), a, records.LastStartedBefore(tx.View(), a))
-	if torn == nil || trainings.HasHandedOver(tx.View(), a) {
+	torn := released.FindTornLastSave(tx.View(), a, records.LastStartedBefore(tx.View(), a))
+	if torn == nil || scripts.HasHandedOver(tx.View(), a) {
 		return a, end
 	}
 	// A restart helps only if it sets that save aside.

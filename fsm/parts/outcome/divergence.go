@@ -7,7 +7,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/restarts"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
-	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/internal/trainings/released"
 	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
@@ -19,11 +19,12 @@ import (
 // adoptDivergence is for an attempt that is about to end. If its script has done nothing else after a training was
 // killed for diverging, the whole attempt has diverged.
 func (m *Manager) adoptDivergence(a *apiv1.Attempt, e Ending) (*apiv1.Attempt, Ending) {
-	if m.State.Level() < level.Policies || a.BadOutput != nil || !policy.Applies(m.State.Job(a.JobId).Spec) {
+	spec := m.State.Job(a.JobId).Spec
+	if m.State.Level() < level.Policies || a.BadOutput != nil || !policy.Applies(spec) || policy.IsJudged(spec) {
 		return a, e
 	}
 	hasSucceeded := e.Class == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED
-	bad := trainings.FindLastDivergence(m.View(), a, hasSucceeded)
+	bad := released.FindLastDivergence(m.View(), a, hasSucceeded)
 	if bad == nil {
 		return a, e
 	}

@@ -4,7 +4,8 @@ import (
 	"fmt"
 
 	"github.com/muster-hpc/muster/fsm/internal/permit"
-	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
+	"github.com/muster-hpc/muster/fsm/internal/trainings/released"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
@@ -18,8 +19,8 @@ import (
 // FailForTraining turns a script's success into the failure of its training, if that has failed and the script has not
 // submitted a successor. It returns the attempt too.
 func FailForTraining(tx txn.Tx, a *apiv1.Attempt, end Ending) (*apiv1.Attempt, Ending) {
-	step := trainings.Failed(tx.View(), a)
-	if step == nil || trainings.FindSuccessor(tx.View(), a, step) != 0 {
+	step := released.Failed(tx.View(), a)
+	if step == nil || released.FindSuccessor(tx.View(), a, step) != 0 {
 		return a, end
 	}
 	if hasOnlyHopelessTrials(tx.View(), a) {
@@ -65,6 +66,7 @@ func MayHideFailure(v *state.View, job *apiv1.Job, a *apiv1.Attempt) bool {
 
 // StepsDecideOutcome reports whether an attempt's script has succeeded, and a failed training can still fail it.
 func StepsDecideOutcome(v *state.View, a *apiv1.Attempt) bool {
-	return v.Level() >= level.TrainingSteps && trainings.DecidesOutcome(v.Job(a.JobId).Spec) &&
+	spec := v.Job(a.JobId).Spec
+	return v.Level() >= level.TrainingSteps && (scripts.DecidesOutcome(spec) || policy.IsJudged(spec)) &&
 		v.Step(a.JobId, a.Number, state.BatchStep).GetState() == apiv1.StepState_STEP_STATE_COMPLETED
 }

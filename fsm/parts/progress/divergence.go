@@ -7,7 +7,9 @@ import (
 
 	"github.com/muster-hpc/muster/fsm/internal/permit"
 	"github.com/muster-hpc/muster/fsm/internal/resumes"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/internal/trainings/released"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -82,7 +84,7 @@ func (m *Manager) noteWeights(e *apiv1.Checkpoint) {
 // reports whether the divergence is dealt with.
 func (m *Manager) endHopelessTraining(a *apiv1.Attempt, kind apiv1.FindingKind, d trainings.Divergence) bool {
 	spec := m.State.Job(a.JobId).Spec
-	isWatched := m.State.Level() >= level.Policies && trainings.IsScript(spec) && policy.Watches(spec, policy.RepeatedNaN)
+	isWatched := m.State.Level() >= level.Policies && scripts.IsScript(spec) && policy.Watches(spec, policy.RepeatedNaN)
 	if !isWatched || !policy.Acts(spec, kind) || a.BadOutput != nil || len(a.Signals) >= notices.MaxSignals {
 		return false
 	}
@@ -109,12 +111,12 @@ func (m *Manager) endHopelessTraining(a *apiv1.Attempt, kind apiv1.FindingKind, 
 }
 
 // skipSavesOfDroppedTrials keeps retention from counting what such a trial has saved since its last good loss, and a restart from
-// loading it.
+// loading it. In a judged job, the leader's next verdict does that.
 func skipSavesOfDroppedTrials(tx txn.Tx, a *apiv1.Attempt) {
-	if tx.View().Level() < level.SoundResumes {
+	if tx.View().Level() < level.SoundResumes || policy.IsJudged(tx.State.Job(a.JobId).Spec) {
 		return
 	}
-	for _, trial := range trainings.ListDroppedTrials(tx.View(), a) {
+	for _, trial := range released.ListDroppedTrials(tx.View(), a) {
 		diverged := state.CopyAttempt(a)
 		diverged.BadOutput = trial.Divergence
 		ledger.SkipAfterBadOutput(tx, diverged, trial.Unaffected)

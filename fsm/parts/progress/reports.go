@@ -44,6 +44,12 @@ func (m *Manager) TakeReport(n *apiv1.Node, line *logv1.TaskReport) *apiv1.Error
 		permit.TakeReport(m.Tx, m.AttemptFrom(n.Number, line), event.Finding)
 	case *logv1.TaskReport_TrainingEnd:
 		m.takeTrainingEnd(m.AttemptFrom(n.Number, line), event.TrainingEnd)
+	case *logv1.TaskReport_TrainingProcess:
+		m.takeTrainingProcess(m.AttemptFrom(n.Number, line), n.Number, event.TrainingProcess)
+	case *logv1.TaskReport_HidesExits:
+		if a := m.AttemptFrom(n.Number, line); a != nil {
+			m.ChangeAttempt(a, func(a *apiv1.Attempt) { a.HidesExits = event.HidesExits })
+		}
 	case *logv1.TaskReport_LocalReplicated:
 		m.noteLocalCheckpoint(m.AttemptFrom(n.Number, line), event.LocalReplicated)
 	case *logv1.TaskReport_UnusedCheckpointStep:

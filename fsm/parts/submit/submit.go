@@ -10,8 +10,8 @@ import (
 	"github.com/muster-hpc/muster/fsm/blobs"
 	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
 	"github.com/muster-hpc/muster/fsm/internal/permit"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/internal/silence"
-	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/level"
@@ -70,7 +70,7 @@ func (m *Manager) submit(spec *apiv1.JobSpec, owner *apiv1.JobOwner, key string)
 
 // keepEarlierSuccessor answers a submission that a restart has only repeated; otherwise it returns nil.
 func keepEarlierSuccessor(tx txn.Tx, job *apiv1.Job) *apiv1.SubmitResult {
-	a, earlier := trainings.FindEarlierSuccessor(tx.View(), job)
+	a, earlier := scripts.FindEarlierSuccessor(tx.View(), job)
 	if earlier == nil {
 		return nil
 	}

@@ -1,12 +1,40 @@
 package joblog
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/watch/trainers"
 	"github.com/muster-hpc/muster/node/watch/trainlog"
+	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
+
+// reportSteps tells which steps each source has shown in a round. The first source is the heartbeats.
+func (r *reporter) reportSteps(sources []*file, hasHeartbeats bool) {
+	var all []trainers.Steps
+	now := clustertime.Now()
+	for i, f := range slices.Backward(sources) { // A standard output takes the steps of the scanner that it shares.
+		stretches := f.scanner.TakeStretches()
+		if i == 0 && hasHeartbeats && len(stretches) == 0 {
+			stretches = []trainlog.Stretch{{}}
+		}
+		for _, stretch := range stretches {
+			all = append(all, trainers.Steps{
+				Stretch: stretch, Path: f.Path, Step: f.step(), Since: cmp.Or(f.lastReadAt, r.steppedAt),
+				FollowsError: slices.ContainsFunc(sources, func(other *file) bool {
+					return other.scanner == f.scanner && other.errorTime.After(f.steppedAt)
+				}),
+			})
+			f.steppedAt = now
+		}
+	}
+	if r.steppedAt = now; len(all) > 0 && r.cfg.Stepped != nil {
+		r.cfg.Stepped(all)
+	}
+}
 
 // reportEnd tells how far the training of a step that has ended has come. isRead is unset if lines had to be left unread.
 func (r *reporter) reportEnd(ctx context.Context, sources []*file, step uint32, isRead bool) {

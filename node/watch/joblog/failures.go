@@ -101,6 +101,9 @@ func (r *reporter) describeFailure(f *file, failure *trainlog.Failure, isFailure
 		good.Time = f.lastReadAt
 	}
 	bad := &apiv1.BadOutput{GoodStep: good.Step, Message: failure.Message, IsFailureLine: isFailureLine}
+	if r.cfg.Stepped != nil && !f.isScripts() {
+		bad.StepId = new(f.step())
+	}
 	if !good.Time.IsZero() {
 		bad.GoodTime = timestamppb.New(good.Time)
 	}

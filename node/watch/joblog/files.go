@@ -48,6 +48,8 @@ type file struct {
 	errors     *firsterror.Detector
 	errorTime  time.Time
 	errorRises int
+	// steppedAt is when its last steps were read.
+	steppedAt time.Time
 	// beforeTraining is how far the file had been read when the latest steps began. It becomes errorsFrom if they go on.
 	beforeTraining, errorsFrom int64
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/rights"
+	"github.com/muster-hpc/muster/node/watch/trainers"
 	"github.com/muster-hpc/muster/node/watch/trainlog"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -65,6 +66,8 @@ type Config struct {
 	// TellsEveryEnd says whether Ended is also for a training without a total, and gets the logged step and the lines with NaN.
 	// Failed is then also for a training that ends with a few NaN.
 	TellsEveryEnd bool
+	// Stepped gets the steps of each round that has any, before Failed does. If it is set, a failure names its job step.
+	Stepped func([]trainers.Steps)
 	// Warn is called at most once for each kind.
 	Warn func(context.Context, *apiv1.AttemptWarning)
 }
@@ -176,6 +179,9 @@ func (f *Follower) AddStep(step uint32, tasks []Task) {
 // BeginStep waits a while for a round, so that the first line of an added step is read, and no earlier line is taken
 // for one of its own.
 func (f *Follower) BeginStep(ctx context.Context, step uint32) { f.ask(ctx, question{begins: &step}) }
+
+// Read waits a while for a round.
+func (f *Follower) Read(ctx context.Context) { f.ask(ctx, question{}) }
 
 // EndStep waits a while until Run has read what all files hold now, and reported a failure in it. Those of the step
 // are then dropped.
@@ -291,6 +297,7 @@ func (f *Follower) runRound(ctx context.Context, q question) {
 	if q.hasSucceeded {
 		deferNaNOfBursts(f.files.all)
 	}
+	f.reporter.reportSteps(sources, len(beats) > 0)
 	f.reporter.reportRound(ctx, sources, f.reader.hasOutput, q.isLast)
 	f.reporter.noteTrainingSteps(f.files.all, running, len(beats) > 0)
 	for _, step := range ended {

@@ -30,6 +30,8 @@ type reporter struct {
 	matchedAt time.Time
 	// toldEnd is the last end of a training that was reported.
 	toldEnd trainlog.Extent
+	// steppedAt is the time of the last round.
+	steppedAt time.Time
 }
 
 // reading is a summary with a file of its scanner.

@@ -91,8 +91,12 @@ func (x *extent) mayBeFinished() bool {
 
 // TakeExtent returns how far the last training has come. hasTrained is false if none has advanced since the last call.
 func (s *Scanner) TakeExtent() (_ Extent, hasTrained bool) {
+	hasTrained, s.extent.isNew = s.extent.isNew, false
+	return s.findExtent(), hasTrained
+}
+
+func (s *Scanner) findExtent() Extent {
 	x := &s.extent
-	hasTrained, x.isNew = x.isNew, false
 	// A single line of another loop may sum up an epoch. A second one shows another training.
 	isFollowed := x.otherRises >= 2
 	end := Extent{Step: x.step, Total: x.total, Logged: x.step}
@@ -105,5 +109,5 @@ func (s *Scanner) TakeExtent() (_ Extent, hasTrained bool) {
 	if d := &s.divergence; d.symptom == nanLoss && d.hasFiniteLoss && !s.muting.isOn && !s.endsInOlderLog() {
 		end.NaNLines = d.lines
 	}
-	return end, hasTrained
+	return end
 }

@@ -85,6 +85,7 @@ type Scanner struct {
 	muting     muting
 	extent     extent
 	passage    passage
+	stretches  stretches
 	// readAt is when the present lines were found.
 	readAt time.Time
 	// toldTotal is the last total of a heartbeat. hasNewTotal is set until a step has come with it or after it.
@@ -400,6 +401,7 @@ func (s *Scanner) takeStep(e entry, printed time.Time) {
 		return
 	}
 	before := series.globalStep()
+	s.noteFall(e, series)
 	if !e.mayRestartWithEpoch() && beginsAnew(e.count, series.last.count) {
 		s.noteRestart()
 	}
@@ -409,6 +411,7 @@ func (s *Scanner) takeStep(e entry, printed time.Time) {
 		s.rises++
 		s.noteFirstSteps(before, series)
 	}
+	s.stretches.takeStep(series.globalStep(), hasRisen)
 	s.extent.takeStep(series, hasRisen)
 	s.summary.StepsWithoutLoss++
 	s.bestLossKind = max(s.bestLossKind, e.lossKind)

@@ -45,6 +45,8 @@ type Rules struct {
 	FailedAttempt uint32
 	// FromJob is the job whose run this one continues; 0 if there is none.
 	FromJob uint32
+	// IsJudged is set if the controllers tell the job's trainings apart, so that no save is skipped for another's failure.
+	IsJudged bool
 	// Submitted is when the job was submitted; zero if that is not known.
 	Submitted time.Time
 }

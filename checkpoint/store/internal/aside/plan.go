@@ -67,7 +67,7 @@ func (all saves) misleads(s *save) bool {
 	case s.Pruned || s.Restored:
 		return false
 	case s.isPassedOver():
-		return !all.isOfEarlierTraining(s)
+		return s.Skipped && s.job.IsJudged || !all.isOfEarlierTraining(s)
 	case s.isDamaged():
 		return !all.isSuperseded(s)
 	case all.isUnloadableExport(s):

@@ -127,12 +127,12 @@ func launch(program string, args []string, logPath, dir string, environment ...s
 }
 
 // cleanEnvironment leaves out what belongs to the caller's job or cluster: a cluster started from within a job must not
-// look like a part of it. How its processes log, and which GPU probe and container runtime its nodes use, is the
-// caller's business.
+// look like a part of it. How its processes log, and which GPU probe, container runtime and source of exit statuses
+// its nodes use, is the caller's business.
 func cleanEnvironment(environment []string) []string {
 	return slices.DeleteFunc(slices.Clone(environment), func(entry string) bool {
 		callers := strings.HasPrefix(entry, "MUSTER_LOG_") || strings.HasPrefix(entry, "MUSTER_GPU_PROBE=") ||
-			strings.HasPrefix(entry, "MUSTER_CONTAINER_RUNTIME=")
+			strings.HasPrefix(entry, "MUSTER_CONTAINER_RUNTIME=") || strings.HasPrefix(entry, "MUSTER_EXIT_SOURCE=")
 		return !callers && (strings.HasPrefix(entry, "SLURM_") || strings.HasPrefix(entry, "MUSTER_"))
 	})
 }

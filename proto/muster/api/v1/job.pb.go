@@ -10777,9 +10777,11 @@ type RestartRequest struct {
 	// A name of the caller's choice, at most 256 bytes. A request with a key that the job has had changes nothing.
 	IdempotencyKey string `protobuf:"bytes,12,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// Restart the job by a drill. Only for its owner, and with no other field (feature level 11).
-	Drill         Drill_Kind `protobuf:"varint,13,opt,name=drill,proto3,enum=muster.api.v1.Drill_Kind" json:"drill,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Drill Drill_Kind `protobuf:"varint,13,opt,name=drill,proto3,enum=muster.api.v1.Drill_Kind" json:"drill,omitempty"`
+	// JobSpec.script_names_checkpoint for the new script. The controller that takes the request sets it (feature level 14).
+	ScriptNamesCheckpoint *bool `protobuf:"varint,14,opt,name=script_names_checkpoint,json=scriptNamesCheckpoint,proto3,oneof" json:"script_names_checkpoint,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *RestartRequest) Reset() {
@@ -10902,6 +10904,13 @@ func (x *RestartRequest) GetDrill() Drill_Kind {
 		return x.Drill
 	}
 	return Drill_KIND_UNSPECIFIED
+}
+
+func (x *RestartRequest) GetScriptNamesCheckpoint() bool {
+	if x != nil && x.ScriptNamesCheckpoint != nil {
+		return *x.ScriptNamesCheckpoint
+	}
+	return false
 }
 
 // ScriptArguments are the arguments of a batch script.
@@ -16751,7 +16760,7 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	"NodeReport\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12 \n" +
-	"\vimmediately\x18\x03 \x01(\bR\vimmediately\"\xdb\x04\n" +
+	"\vimmediately\x18\x03 \x01(\bR\vimmediately\"\xb4\x05\n" +
 	"\x0eRestartRequest\x12\x16\n" +
 	"\x06script\x18\x01 \x01(\fR\x06script\x12\x1f\n" +
 	"\vscript_blob\x18\x02 \x01(\tR\n" +
@@ -16769,11 +16778,13 @@ const file_muster_api_v1_job_proto_rawDesc = "" +
 	" \x01(\rH\x01R\x06graceS\x88\x01\x01\x12\x16\n" +
 	"\x06reason\x18\v \x01(\tR\x06reason\x12'\n" +
 	"\x0fidempotency_key\x18\f \x01(\tR\x0eidempotencyKey\x12/\n" +
-	"\x05drill\x18\r \x01(\x0e2\x19.muster.api.v1.Drill.KindR\x05drillB\f\n" +
+	"\x05drill\x18\r \x01(\x0e2\x19.muster.api.v1.Drill.KindR\x05drill\x12;\n" +
+	"\x17script_names_checkpoint\x18\x0e \x01(\bH\x02R\x15scriptNamesCheckpoint\x88\x01\x01B\f\n" +
 	"\n" +
 	"_from_stepB\n" +
 	"\n" +
-	"\b_grace_s\"%\n" +
+	"\b_grace_sB\x1a\n" +
+	"\x18_script_names_checkpoint\"%\n" +
 	"\x0fScriptArguments\x12\x12\n" +
 	"\x04args\x18\x01 \x03(\tR\x04args\"\x94\x02\n" +
 	"\x10RequestedRestart\x127\n" +

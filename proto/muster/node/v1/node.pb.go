@@ -1967,8 +1967,7 @@ type DesiredAttempt struct {
 	Notice *v1.Notice `protobuf:"bytes,23,opt,name=notice,proto3" json:"notice,omitempty"`
 	// Class of the failure that ended the attempt before this one.
 	RestartClass v1.FailureClass `protobuf:"varint,24,opt,name=restart_class,json=restartClass,proto3,enum=muster.api.v1.FailureClass" json:"restart_class,omitempty"`
-	// Checkpoints whose files retention removes, oldest first, at most 8; only while it runs, and on its first node, which reports each as
-	// pruned.
+	// Not used; see DesiredRetention.prunable.
 	Prunable []*v1.Checkpoint `protobuf:"bytes,25,rep,name=prunable,proto3" json:"prunable,omitempty"`
 	// What it told of its progress, on whatever node; only on its first node, and only if the job's hangs are to be found.
 	Progress *v1.Progress `protobuf:"bytes,26,opt,name=progress,proto3" json:"progress,omitempty"`
@@ -2811,8 +2810,8 @@ func (x *DesiredWatch) GetMayBeSound() bool {
 // DesiredRetention is what an attempt's first node is told about retention.
 type DesiredRetention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Checkpoints to remove unless their files show a reason to keep them, oldest first; only while the attempt runs. This list replaces
-	// DesiredAttempt.prunable, which has those that are safe for an agent that does not look for such reasons.
+	// Checkpoints to remove unless their files show a reason to keep them, oldest first; only while the attempt runs. The node reports
+	// each as pruned.
 	Prunable []*v1.Checkpoint `protobuf:"bytes,1,rep,name=prunable,proto3" json:"prunable,omitempty"`
 	// The cluster's feature level lets reports set Checkpoint.weights_only.
 	ReportWeightsOnly bool `protobuf:"varint,2,opt,name=report_weights_only,json=reportWeightsOnly,proto3" json:"report_weights_only,omitempty"`

@@ -787,7 +787,7 @@ type ClusterRecord struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// API addresses of its controllers (host:port), sorted.
 	Controllers []string `protobuf:"bytes,3,rep,name=controllers,proto3" json:"controllers,omitempty"`
-	// Ids of its controllers, sorted.
+	// Not used.
 	MemberIds []string `protobuf:"bytes,4,rep,name=member_ids,json=memberIds,proto3" json:"member_ids,omitempty"`
 	// Incarnation of the last restore that the node has seen. Controllers of a lower one are refused.
 	RestoredIncarnation uint64 `protobuf:"varint,110,opt,name=restored_incarnation,json=restoredIncarnation,proto3" json:"restored_incarnation,omitempty"`

@@ -22,14 +22,17 @@ import (
 // uploadRestart stores the script and the changed environment of a restart, and returns a request that names them by their hashes. It
 // returns any other request as it is.
 func (s *Service) uploadRestart(ctx context.Context, view *fsm.View, request *apiv1.UpdateJobRequest) (*apiv1.UpdateJobRequest, error) {
-	if r := request.GetRestart(); len(r.GetScript())+len(r.GetEnvironmentChanges()) == 0 {
+	if request.GetRestart() == nil {
+		return request, nil
+	}
+	request = proto.CloneOf(request)
+	r, caller := request.GetRestart(), rpc.PrincipalOf(ctx)
+	if r.ScriptNamesCheckpoint = findCheckpointVariable(view, r.ScriptBlob, nil); len(r.Script)+len(r.EnvironmentChanges) == 0 {
 		return request, nil
 	}
 	if len(request.JobIds) != 1 {
 		return nil, intake.Malformed("job_ids", "a restart with a script or variables names one job")
 	}
-	request = proto.CloneOf(request)
-	r, caller := request.GetRestart(), rpc.PrincipalOf(ctx)
 	var contents []*logv1.BlobContent
 	if len(r.Script) > 0 {
 		if err := checkScript(r.Script); err != nil {
@@ -37,6 +40,7 @@ func (s *Service) uploadRestart(ctx context.Context, view *fsm.View, request *ap
 		}
 		contents = append(contents, blobOf(r.Script))
 		r.ScriptBlob = contents[0].Sha256
+		r.ScriptNamesCheckpoint = findCheckpointVariable(view, r.ScriptBlob, contents)
 	}
 	if len(r.EnvironmentChanges) > 0 {
 		environment, err := changeEnvironment(environmentToChange(view, caller, request.JobIds[0], r), r.EnvironmentChanges)

@@ -1,9 +1,10 @@
-package trainings
+package released
 
 import (
 	"path"
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -33,7 +34,7 @@ func SavedBeforeBadOutput(v *state.View, a *apiv1.Attempt) map[string]bool {
 		}
 	}
 	if v.Level() >= level.SoundResumes {
-		addEarlierDirectories(paths, v.Ledger(a.JobId), savesOf(v, a), a.BadOutput)
+		addEarlierDirectories(paths, v.Ledger(a.JobId), scripts.SavesOf(v, a), a.BadOutput)
 	}
 	return paths
 }
@@ -45,8 +46,8 @@ func addEarlierDirectories(paths map[string]bool, ledger, saved []*apiv1.Checkpo
 	hasEnded := map[string]bool{}
 	for _, c := range ledger {
 		followsElsewhere := func(next *apiv1.Checkpoint) bool {
-			isAnew := path.Dir(next.Path) != path.Dir(c.Path) && 0 < next.Step && next.Step < c.Step && savedAt(next) > savedAt(c)
-			wasLossGood := bad.GoodTime != nil && savedAt(next) <= records.Nanos(bad.GoodTime)+readingPauseNs
+			isAnew := path.Dir(next.Path) != path.Dir(c.Path) && 0 < next.Step && next.Step < c.Step && scripts.SavedAt(next) > scripts.SavedAt(c)
+			wasLossGood := bad.GoodTime != nil && scripts.SavedAt(next) <= records.Nanos(bad.GoodTime)+readingPauseNs
 			return isAnew && (wasLossGood || c.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_FINITE)
 		}
 		// The last entry of a directory decides.
@@ -57,17 +58,6 @@ func addEarlierDirectories(paths map[string]bool, ledger, saved []*apiv1.Checkpo
 			paths[c.Path] = true
 		}
 	}
-}
-
-// HasTornNextStage reports whether the only saves of a training that began after an attempt's resume point are torn, and still in
-// sight. They explain a failure better than that point does, and going back would merely undo a finished stage.
-func HasTornNextStage(v *state.View, a *apiv1.Attempt) bool {
-	return v.Level() >= level.SoundResumes && slices.ContainsFunc(v.Ledger(a.JobId), func(c *apiv1.Checkpoint) bool {
-		isTorn := c.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL && !c.Pruned && c.AsidePath == ""
-		mayBeOwn := c.Origin != apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN && c.Fence.GetAttempt() < a.Number
-		isFirstOfStage := c.Step > 0 && c.Step != a.Resume.GetStep() && !hasBegunBefore(v, c, savedAt(c)-1)
-		return isTorn && mayBeOwn && savedAt(c) > records.Nanos(a.Resume.GetSaveTime()) && isFirstOfStage
-	})
 }
 
 // HasSkippedRejectedStage reports whether only other stages have trained since a stage's last saves were rejected. Its script has
@@ -94,8 +84,8 @@ func wasNotRepeated(v *state.View, a *apiv1.Attempt, c *apiv1.Checkpoint) bool {
 	stage := findWriter(stepsOf(v, writer), c)
 	if stage == nil {
 		hasBegunAnew := 0 < restart.FirstTrainingStep && restart.FirstTrainingStep < restart.Resume.GetStep()
-		return hasBegunAnew && MayRunSeveral(v, a.JobId) && !HasSweep(v, a.JobId)
+		return hasBegunAnew && MayRunSeveral(v, a.JobId) && !readScript(v, a.JobId).hasSweep()
 	}
-	lastTry := findLast(v, a, func(later *apiv1.Attempt) bool { return slices.ContainsFunc(stepsOf(v, later), stage.differsAsTrial) })
+	lastTry := scripts.FindLast(v, a, func(later *apiv1.Attempt) bool { return slices.ContainsFunc(stepsOf(v, later), stage.differsAsTrial) })
 	return lastTry == writer && !stage.isTrialOfSweep(v, writer)
 }

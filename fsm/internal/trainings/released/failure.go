@@ -1,10 +1,11 @@
-package trainings
+package released
 
 import (
 	"cmp"
 	"path"
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -12,28 +13,14 @@ import (
 	"github.com/muster-hpc/muster/proto/policy"
 )
 
-const (
-	// maxEarlierAttempts bounds the search for a training. It exceeds the restarts of a job that waits out an outage.
-	maxEarlierAttempts = 128
-	// reportLagNs is how late progress may be recorded: nodes report it once a minute.
-	reportLagNs = 90e9
-)
-
-// DecidesOutcome reports whether a job's steps can fail an attempt.
-func DecidesOutcome(spec *apiv1.JobSpec) bool {
-	return IsScript(spec) && policy.Acts(spec, policy.FailedStep)
-}
-
-// IsScript reports whether a job is a script whose steps may be trainings. Replica groups have diagnoses of their own.
-func IsScript(spec *apiv1.JobSpec) bool {
-	return spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && spec.Recovery.GetGroupSize() == 0
-}
+// reportLagNs is how late progress may be recorded: nodes report it once a minute.
+const reportLagNs = 90e9
 
 // FindCrashedLast returns an attempt's failed training, or else its last step if that has diverged or a task of it has failed by
 // itself; otherwise nil.
 func FindCrashedLast(v *state.View, a *apiv1.Attempt) *apiv1.Step {
 	last := records.LastWorkStep(v, a.JobId, a.Number)
-	isOwnError := func(x *apiv1.TaskExit) bool { return !x.EndedBySupervisor && isOtherError(x) }
+	isOwnError := func(x *apiv1.TaskExit) bool { return !x.EndedBySupervisor && scripts.IsOtherError(x) }
 	if last.GetDivergence() == nil && !slices.ContainsFunc(last.GetExits(), isOwnError) {
 		last = nil
 	}
@@ -56,7 +43,7 @@ func Failed(v *state.View, a *apiv1.Attempt) *apiv1.Step {
 }
 
 func listFailed(v *state.View, a *apiv1.Attempt, steps []*step) []*step {
-	failed := slices.DeleteFunc(slices.Clone(steps), func(s *step) bool { return !HasFailed(s.Step) || s.mayBeServer() || s.Divergence != nil })
+	failed := slices.DeleteFunc(slices.Clone(steps), func(s *step) bool { return !scripts.HasFailed(s.Step) || s.mayBeServer() || s.Divergence != nil })
 	if len(failed) == 0 {
 		return nil
 	}
@@ -93,7 +80,7 @@ func earlierTrainings(v *state.View, a *apiv1.Attempt) []*step {
 			attempts = append(attempts, earlier)
 		}
 	}
-	for _, earlier := range slices.Backward(attempts[max(0, len(attempts)-maxEarlierAttempts):]) {
+	for _, earlier := range slices.Backward(attempts[max(0, len(attempts)-scripts.MaxEarlierAttempts):]) {
 		if found := slices.DeleteFunc(stepsOf(v, earlier), func(s *step) bool { return !s.hasTrained }); len(found) > 0 {
 			return found
 		}
@@ -131,20 +118,32 @@ func (s *step) wasOvertaken(v *state.View, a *apiv1.Attempt, steps []*step) bool
 		reached = &apiv1.ResumePoint{Path: last.Path, Step: last.Step}
 	}
 	if reached != nil {
-		return slices.ContainsFunc(savesOf(v, a), func(c *apiv1.Checkpoint) bool {
+		return slices.ContainsFunc(scripts.SavesOf(v, a), func(c *apiv1.Checkpoint) bool {
 			isFurther := c.Step > reached.Step || c.Path == reached.Path
-			return savedAt(c) > s.until && path.Dir(c.Path) == path.Dir(reached.Path) && isFurther
+			return scripts.SavedAt(c) > s.until && path.Dir(c.Path) == path.Dir(reached.Path) && isFurther
 		})
 	}
 	hasReportedSince := a.Progress.GetLastTime().GetSeconds()*1e9-reportLagNs > s.until
 	if hasReportedSince && a.Progress.Step > s.Progress.GetStep() {
 		return true
 	}
-	if isRelationDeclared(v, a.JobId) { // Without a save, nothing shows that a later step is a retry. A restart costs little.
-		return false
-	}
 	return slices.ContainsFunc(steps, func(later *step) bool {
 		isRetry := v.Level() < level.FinishedRuns || s.differsAsTrial(later) && readScript(v, a.JobId).listValuesBeside(s.command) == nil
 		return later.Id > s.Id && later.hasTrained && later.likenessTo(s) >= sameProgram && isRetry
 	})
+}
+
+// FindSuccessor returns the job that an attempt's script has submitted to continue its run, after its training had failed;
+// 0 if there is none. A restart would train beside that job, in the same directory. lastFailed stands in for the training
+// if no step is known to be one.
+func FindSuccessor(v *state.View, a *apiv1.Attempt, lastFailed *apiv1.Step) uint32 {
+	job := v.Job(a.JobId)
+	if v.Level() < level.Successors || !scripts.IsScript(job.Spec) || !policy.Applies(job.Spec) {
+		return 0
+	}
+	failed := cmp.Or(Failed(v, a), lastFailed)
+	if !scripts.HasFailed(failed) {
+		return 0
+	}
+	return scripts.FindSuccessorSince(v, job, failed.EndTime.GetSeconds()-scripts.SubmitLeadS, func(*apiv1.Job) bool { return true })
 }

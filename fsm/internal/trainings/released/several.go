@@ -1,4 +1,4 @@
-package trainings
+package released
 
 import (
 	"path"
@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -132,18 +133,16 @@ func MayRunSeveral(v *state.View, job uint32) bool {
 			launches++
 		}
 	}
-	return launches > 1 || s.hasSweep() || isDeclaredSweep(v, job)
+	return launches > 1 || s.hasSweep()
 }
 
-// HasSweep reports whether a job's script runs trials.
-func HasSweep(v *state.View, job uint32) bool {
-	return isSweep(v, job, func() bool { return readScript(v, job).hasSweep() })
-}
+// HasSweep reports whether a job's script has a loop over trials.
+func HasSweep(v *state.View, job uint32) bool { return readScript(v, job).hasSweep() }
 
 // MayBeTrial reports whether an srun of a sweep has written a save, so that the script would go on to other trials without it.
 func MayBeTrial(v *state.View, c *apiv1.Checkpoint) bool {
 	writer, _ := writerOf(v, c.JobId, checkpoint.Point(c))
-	return writer != nil && IsScript(v.Job(c.JobId).Spec) && HasSweep(v, c.JobId)
+	return writer != nil && scripts.IsScript(v.Job(c.JobId).Spec) && readScript(v, c.JobId).hasSweep()
 }
 
 // WasSavingAtItsEnd reports whether an attempt's last training is an srun that had saved, and has not completed.

@@ -1,8 +1,7 @@
-package trainings
+package scripts
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"strconv"
 
@@ -19,33 +18,19 @@ import (
 const (
 	// maxLaterJobs bounds the search for a successor, which goes back from the newest job.
 	maxLaterJobs = 10_000
-	// submitLeadS allows for a script without srun, whose only step ends after its sbatch.
-	submitLeadS = 2
+	// SubmitLeadS allows for a script without srun, whose only step ends after its sbatch.
+	SubmitLeadS = 2
 )
-
-// FindSuccessor returns the job that an attempt's script has submitted to continue its run, after its training had failed;
-// 0 if there is none. A restart would train beside that job, in the same directory. lastFailed stands in for the training
-// if no step is known to be one.
-func FindSuccessor(v *state.View, a *apiv1.Attempt, lastFailed *apiv1.Step) uint32 {
-	job := v.Job(a.JobId)
-	if v.Level() < level.Successors || !IsScript(job.Spec) || !policy.Applies(job.Spec) {
-		return 0
-	}
-	failed := cmp.Or(Failed(v, a), lastFailed)
-	if !HasFailed(failed) {
-		return 0
-	}
-	return findSuccessorSince(v, job, failed.EndTime.GetSeconds()-submitLeadS, func(*apiv1.Job) bool { return true })
-}
 
 // HasHandedOver reports whether an attempt's script has submitted a successor that waits for nothing. A restart would train
 // beside that job.
 func HasHandedOver(v *state.View, a *apiv1.Attempt) bool {
 	isFree := func(later *apiv1.Job) bool { return len(later.Spec.Dependencies) == 0 }
-	return findSuccessorSince(v, v.Job(a.JobId), a.StartTime.GetSeconds(), isFree) != 0
+	return FindSuccessorSince(v, v.Job(a.JobId), a.StartTime.GetSeconds(), isFree) != 0
 }
 
-func findSuccessorSince(v *state.View, job *apiv1.Job, since int64, isWanted func(*apiv1.Job) bool) uint32 {
+// FindSuccessorSince returns a wanted job that a job has submitted to continue its run, from some second on; 0 if there is none.
+func FindSuccessorSince(v *state.View, job *apiv1.Job, since int64, isWanted func(*apiv1.Job) bool) uint32 {
 	for id := v.NextJobID() - 1; id > job.Id && v.NextJobID()-id <= maxLaterJobs; id-- {
 		switch later := v.Job(id); {
 		case later == nil:

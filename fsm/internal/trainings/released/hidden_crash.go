@@ -1,9 +1,10 @@
-package trainings
+package released
 
 import (
 	"cmp"
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -39,10 +40,10 @@ func findUncaughtError(v *state.View, a *apiv1.Attempt) *apiv1.Step {
 	for _, s := range slices.Backward(steps) {
 		isCopiedByScript := isSameError(s.FirstError, script.GetFirstError())
 		isLastWithError := s.FirstError != nil && s == steps[len(steps)-1]
-		mayBeTraining := s.hasTrained || !HasTrained(a)
+		mayBeTraining := s.hasTrained || !scripts.HasTrained(a)
 		hasLoggedLast := a.TrainingEnd != nil && a.TrainingEnd.StepId == s.Id
 		switch {
-		case isLastWithError && HasFailed(s.Step) && (hasLoggedLast || FindLastTrained(v, a) == nil): // It has crashed at its start.
+		case isLastWithError && scripts.HasFailed(s.Step) && (hasLoggedLast || scripts.FindLastTrained(v, a) == nil): // It has crashed at its start.
 			return s.Step
 		case s.hasCompleted() && mayBeTraining && (isCopiedByScript || isLastWithError && !s.hasTrained):
 			return s.Step
@@ -61,7 +62,7 @@ func isSameError(a, b *apiv1.ProgramError) bool {
 }
 
 func isErrorOfTraining(v *state.View, a *apiv1.Attempt, e *apiv1.ProgramError) bool {
-	trained := FindLastTrained(v, a)
+	trained := scripts.FindLastTrained(v, a)
 	if trained == nil && len(v.Ledger(a.JobId)) == 0 {
 		// A job that names a directory for its saves has not finished without one, unless its layout is unknown.
 		declaresSaves := len(v.Job(a.JobId).Spec.Checkpoint.GetDirectories()) > 0
@@ -71,12 +72,12 @@ func isErrorOfTraining(v *state.View, a *apiv1.Attempt, e *apiv1.ProgramError) b
 	end := trained.GetTrainingEnd()
 	mayFollowTraining := e.Kind == apiv1.ErrorKind_ERROR_KIND_SCRIPT || e.Kind == apiv1.ErrorKind_ERROR_KIND_SERVICE
 	switch {
-	case isWhole(end):
+	case scripts.IsWhole(end):
 		return false
-	case isShort(end):
+	case scripts.IsShort(end):
 		return true
 	case trained == a: // The restart shows whether anything was left to train.
-		return !seemsWhole(end) || !isSameError(e, v.Attempt(a.JobId, a.Number-1).GetFirstError())
+		return !scripts.SeemsWhole(end) || !isSameError(e, v.Attempt(a.JobId, a.Number-1).GetFirstError())
 	case mayFollowTraining && isSameError(e, trained.GetFirstError()):
 		return false
 	}

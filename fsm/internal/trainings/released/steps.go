@@ -1,4 +1,4 @@
-package trainings
+package released
 
 import (
 	"cmp"
@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -33,7 +33,7 @@ type step struct {
 
 func newStep(v *state.View, a *apiv1.Attempt, record *apiv1.Step) *step {
 	s := &step{Step: record, from: math.MaxInt64, until: math.MaxInt64}
-	s.command, s.environment = commandOf(v.Job(a.JobId), a, record), v.Blob(record.Spec.EnvironmentBlob).GetData()
+	s.command, s.environment = scripts.CommandOf(v.Job(a.JobId), a, record), v.Blob(record.Spec.EnvironmentBlob).GetData()
 	if record.StartTime != nil {
 		s.from = records.Nanos(record.StartTime)
 	}
@@ -56,7 +56,7 @@ func stepsOf(v *state.View, a *apiv1.Attempt) []*step {
 	for _, record := range all[max(0, len(all)-maxSteps):] {
 		steps = append(steps, newStep(v, a, record))
 	}
-	attributeSaves(steps, savesOf(v, a))
+	attributeSaves(steps, scripts.SavesOf(v, a))
 	for _, s := range steps {
 		isLikelier := func(other *step) bool {
 			return other.Progress != nil && other.overlaps(s) && compareAsTrainings(other, s) > 0
@@ -66,20 +66,11 @@ func stepsOf(v *state.View, a *apiv1.Attempt) []*step {
 	return steps
 }
 
-// savesOf includes torn and deleted saves, which show just as well that a step has trained.
-func savesOf(v *state.View, a *apiv1.Attempt) []*apiv1.Checkpoint {
-	return slices.DeleteFunc(slices.Clone(v.Ledger(a.JobId)), func(c *apiv1.Checkpoint) bool {
-		return c.Fence.GetAttempt() != a.Number || c.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN || checkpoint.MayBeRivals(c)
-	})
-}
-
-func savedAt(c *apiv1.Checkpoint) int64 { return records.Nanos(checkpoint.Point(c).SaveTime) }
-
 // attributeSaves gives each save to the likeliest of the steps that ran at its time.
 func attributeSaves(steps []*step, saves []*apiv1.Checkpoint) {
 	running := make([][]*step, len(saves))
 	for i, c := range saves {
-		at := savedAt(c)
+		at := scripts.SavedAt(c)
 		for _, s := range steps {
 			if s.from <= at && at <= s.until {
 				running[i] = append(running[i], s)
@@ -150,17 +141,5 @@ func (s *step) hasCompleted() bool { return s.State == apiv1.StepState_STEP_STAT
 
 // wasStopped reports whether the step seems to have been ended on purpose, as a script does with its server.
 func (s *step) wasStopped() bool {
-	return s.State == apiv1.StepState_STEP_STATE_CANCELLED || HasFailed(s.Step) && !slices.ContainsFunc(s.Exits, isOtherError)
-}
-
-// isOtherError reports whether tasks have failed, and not of a signal that asks them to stop.
-func isOtherError(x *apiv1.TaskExit) bool {
-	const sigint, sigterm, shellOffset = 2, 15, 128
-	isStop := slices.Contains([]uint32{sigint, sigterm}, cmp.Or(x.Signal, x.Code-shellOffset))
-	return x.Code+x.Signal > 0 && !isStop
-}
-
-// HasFailed reports whether a step, which may be nil, has ended by an error of its tasks.
-func HasFailed(s *apiv1.Step) bool {
-	return s.GetState() == apiv1.StepState_STEP_STATE_FAILED || s.GetState() == apiv1.StepState_STEP_STATE_OUT_OF_MEMORY
+	return s.State == apiv1.StepState_STEP_STATE_CANCELLED || scripts.HasFailed(s.Step) && !slices.ContainsFunc(s.Exits, scripts.IsOtherError)
 }

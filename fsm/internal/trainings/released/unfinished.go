@@ -1,10 +1,11 @@
-package trainings
+package released
 
 import (
 	"path"
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -28,7 +29,7 @@ type unfinished struct {
 // ListStaleStages returns, series by series, what an attempt has saved of stages that began after an unfinished training.
 func ListStaleStages(v *state.View, a *apiv1.Attempt) (stale [][]*apiv1.Checkpoint) {
 	spec := v.Job(a.JobId).Spec
-	if v.Level() < level.FinishedRuns || !IsScript(spec) || !policy.Applies(spec) || len(v.Ledger(a.JobId)) == 0 {
+	if v.Level() < level.FinishedRuns || !scripts.IsScript(spec) || !policy.Applies(spec) || len(v.Ledger(a.JobId)) == 0 {
 		return nil
 	}
 	var bases []*unfinished
@@ -43,7 +44,7 @@ func ListStaleStages(v *state.View, a *apiv1.Attempt) (stale [][]*apiv1.Checkpoi
 	}
 	for _, series := range listSeries(v, a) {
 		isBase := func(u *unfinished) bool {
-			return u.precedes(series, steps) && !hasBegunBefore(v, series[0], u.until) && !u.isTrialBeside(v, a, findWriter(steps, series[0]))
+			return u.precedes(series, steps) && !scripts.HasBegunBefore(v, series[0], u.until) && !u.isTrialBeside(v, a, findWriter(steps, series[0]))
 		}
 		if slices.ContainsFunc(bases, isBase) {
 			stale = append(stale, series)
@@ -66,18 +67,11 @@ func listSeries(v *state.View, a *apiv1.Attempt) (all [][]*apiv1.Checkpoint) {
 
 func findLatest(saves []*apiv1.Checkpoint) (latest *apiv1.Checkpoint) {
 	for _, c := range saves {
-		if latest == nil || savedAt(c) >= savedAt(latest) {
+		if latest == nil || scripts.SavedAt(c) >= scripts.SavedAt(latest) {
 			latest = c
 		}
 	}
 	return latest
-}
-
-// hasBegunBefore reports whether a save's directory had a sound one at some time. Its training has then taken its base earlier.
-func hasBegunBefore(v *state.View, save *apiv1.Checkpoint, at int64) bool {
-	return slices.ContainsFunc(v.Ledger(save.JobId), func(c *apiv1.Checkpoint) bool {
-		return path.Dir(c.Path) == path.Dir(save.Path) && !c.Skipped && !c.Abandoned && savedAt(c) <= at
-	})
 }
 
 // precedes reports whether a series is that of a later training, and neither an export nor a copy of this one.
@@ -87,7 +81,7 @@ func (u *unfinished) precedes(series []*apiv1.Checkpoint, steps []*step) bool {
 		return c.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE && !c.WeightsOnly
 	}
 	switch {
-	case savedAt(first) <= u.until || !slices.ContainsFunc(series, isState) || path.Dir(first.Path) == path.Dir(u.last.GetPath()):
+	case scripts.SavedAt(first) <= u.until || !slices.ContainsFunc(series, isState) || path.Dir(first.Path) == path.Dir(u.last.GetPath()):
 		return false
 	case u.step == nil || writer == nil || writer == u.step:
 		return 0 < first.Step && first.Step < u.last.GetStep()
@@ -99,9 +93,9 @@ func (u *unfinished) precedes(series []*apiv1.Checkpoint, steps []*step) bool {
 // isTrialBeside reports whether a later training, whose step may be nil, owes nothing to this one.
 func (u *unfinished) isTrialBeside(v *state.View, a *apiv1.Attempt, later *step) bool {
 	if u.step == nil || later == nil || later == u.step {
-		return HasSweep(v, a.JobId)
+		return readScript(v, a.JobId).hasSweep()
 	}
-	return u.step.differsAsTrial(later) && HasSweep(v, a.JobId) || u.step.isTrialOfSweep(v, a)
+	return u.step.differsAsTrial(later) && readScript(v, a.JobId).hasSweep() || u.step.isTrialOfSweep(v, a)
 }
 
 // findInterrupted returns a training that has ended at a cue, and that another has followed; nil if there is none. An
@@ -115,7 +109,7 @@ func findInterrupted(v *state.View, a *apiv1.Attempt, steps []*step) *unfinished
 	for _, given := range cues {
 		for _, series := range all {
 			last := findLatest(series)
-			u := &unfinished{step: findWriter(steps, last), last: last, until: savedAt(last), cue: given.cue}
+			u := &unfinished{step: findWriter(steps, last), last: last, until: scripts.SavedAt(last), cue: given.cue}
 			isNext := func(later []*apiv1.Checkpoint) bool { return u.precedes(later, steps) }
 			if given.hasEnded(series) && (u.step != nil && u.step.isFollowedByLog(a, steps) || slices.ContainsFunc(all, isNext)) {
 				return u
@@ -146,14 +140,14 @@ type givenCue struct {
 
 // hasEnded reports whether a series ends in an answer to the cue.
 func (g givenCue) hasEnded(series []*apiv1.Checkpoint) bool {
-	since := slices.DeleteFunc(slices.Clone(series), func(c *apiv1.Checkpoint) bool { return savedAt(c) < g.at-g.at%1e9 })
-	isPrompt := len(since) > 0 && len(since) < savesToGoOn && savedAt(findLatest(since)) <= g.at+answerNs
+	since := slices.DeleteFunc(slices.Clone(series), func(c *apiv1.Checkpoint) bool { return scripts.SavedAt(c) < g.at-g.at%1e9 })
+	isPrompt := len(since) > 0 && len(since) < savesToGoOn && scripts.SavedAt(findLatest(since)) <= g.at+answerNs
 	return isPrompt && (g.isSeen || !endsOnSchedule(series))
 }
 
 // hasEndedStep is for a training that leaves at a notice without a save, or with one that is not found.
 func (g givenCue) hasEndedStep(s *step) bool {
-	hasSavedSince := slices.ContainsFunc(s.saves, func(c *apiv1.Checkpoint) bool { return savedAt(c) >= g.at })
+	hasSavedSince := slices.ContainsFunc(s.saves, func(c *apiv1.Checkpoint) bool { return scripts.SavedAt(c) >= g.at })
 	isPrompt := s.from <= g.at && g.at <= s.until && s.until <= g.at+answerNs
 	return g.isSeen && s.hasTrained && s.hasCompleted() && isPrompt && !hasSavedSince
 }

@@ -1,12 +1,12 @@
-package trainings
+package released
 
 import (
 	"cmp"
-	"fmt"
 	"path"
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -14,51 +14,11 @@ import (
 
 // This file says how an attempt's last training has ended.
 
-// HasTrained reports whether an attempt has shown a step, a heartbeat or a save.
-func HasTrained(a *apiv1.Attempt) bool {
-	return a.Progress != nil || a.HasSaved || a.TrainingEnd != nil || a.LocalCheckpoint.GetAttempt() == a.Number
-}
-
 // hasSurelyTrained does not go by the steps in a restarted script's output, which may be an older log's. A node withholds
 // the losses of such a log.
 func hasSurelyTrained(a *apiv1.Attempt) bool {
 	hasOwnLog := a.TrainingEnd != nil && (a.Number == 1 || a.TrainingEnd.StepId != state.BatchStep)
 	return hasOwnLog || a.FiniteLoss != nil || a.HasSaved || a.LocalCheckpoint.GetAttempt() == a.Number
-}
-
-// FindLastTrained returns the last attempt up to a that has trained; nil if none has.
-func FindLastTrained(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
-	return findLast(v, a, HasTrained)
-}
-
-func findLast(v *state.View, a *apiv1.Attempt, isWanted func(*apiv1.Attempt) bool) *apiv1.Attempt {
-	for range maxEarlierAttempts {
-		if a == nil || isWanted(a) {
-			return a
-		}
-		a = v.Attempt(a.JobId, a.Number-1)
-	}
-	return nil
-}
-
-// isShort reports whether a training, which may be nil, has surely stopped before its total.
-func isShort(end *apiv1.TrainingEnd) bool { return end.GetStep() < end.GetTotalSteps() }
-
-// seemsWhole reports whether a training, which may be nil, is so near its total that the log's interval can hide the rest.
-func seemsWhole(end *apiv1.TrainingEnd) bool { return end.GetTotalSteps() > 0 && !isShort(end) }
-
-// isWhole reports whether a training, which may be nil, has logged its last step. Some programs count from 0.
-func isWhole(end *apiv1.TrainingEnd) bool {
-	isFromOlderAgent := end.GetLoggedStep() == 0
-	return seemsWhole(end) && (end.LoggedStep+1 >= end.TotalSteps || isFromOlderAgent)
-}
-
-// DescribeExit says that an attempt's script has exited with 0, and at which step if that is before the total.
-func DescribeExit(a *apiv1.Attempt) string {
-	if !isShort(a.TrainingEnd) {
-		return "the script exited with 0"
-	}
-	return fmt.Sprintf("the script exited with 0 at training step %d of %d", a.TrainingEnd.Step, a.TrainingEnd.TotalSteps)
 }
 
 // findLastTraining returns the srun of an attempt's last training; nil if the script itself ran that, or none is known.
@@ -77,13 +37,13 @@ func findLastTraining(a *apiv1.Attempt, steps []*step) *step {
 // listSavesSince returns what an attempt has saved from some time on, in nanoseconds.
 func listSavesSince(v *state.View, a *apiv1.Attempt, since int64) []*apiv1.Checkpoint {
 	since -= since % 1e9 // Some file systems keep only seconds.
-	return slices.DeleteFunc(savesOf(v, a), func(c *apiv1.Checkpoint) bool { return c.Excluded || savedAt(c) < since })
+	return slices.DeleteFunc(scripts.SavesOf(v, a), func(c *apiv1.Checkpoint) bool { return c.Excluded || scripts.SavedAt(c) < since })
 }
 
 // findNewestSave returns an attempt's last save that is still in place; nil if it has none.
 func findNewestSave(v *state.View, a *apiv1.Attempt) (newest *apiv1.Checkpoint) {
 	for _, c := range listSavesSince(v, a, records.Nanos(a.StartTime)) {
-		if !c.Pruned && (newest == nil || savedAt(c) >= savedAt(newest)) {
+		if !c.Pruned && (newest == nil || scripts.SavedAt(c) >= scripts.SavedAt(newest)) {
 			newest = c
 		}
 	}
@@ -102,7 +62,7 @@ func FindFinalNaN(v *state.View, a *apiv1.Attempt) *apiv1.BadOutput {
 	}
 	// A mean over many steps stays NaN after a single overflow.
 	newest := findNewestSave(v, a)
-	if newest.GetWeights() == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_FINITE && savedAt(newest) > records.Nanos(a.FiniteLoss.GetTime()) {
+	if newest.GetWeights() == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_FINITE && scripts.SavedAt(newest) > records.Nanos(a.FiniteLoss.GetTime()) {
 		return nil
 	}
 	last := findLastTraining(a, stepsOf(v, a))
@@ -153,13 +113,13 @@ var unannouncedFailures = []apiv1.FailureClass{
 // HasFinished reports whether the last training up to an attempt has come to its regular end. What fails afterwards is
 // a later part of the script.
 func HasFinished(v *state.View, a *apiv1.Attempt) bool {
-	trained := findLast(v, a, hasSurelyTrained)
+	trained := scripts.FindLast(v, a, hasSurelyTrained)
 	if trained == nil || trained.BadOutput != nil {
 		return false
 	}
 	last, failed := findLastTraining(trained, stepsOf(v, trained)), Failed(v, trained)
 	switch {
-	case isWhole(trained.TrainingEnd):
+	case scripts.IsWhole(trained.TrainingEnd):
 		return failed == nil || last != nil && failed.Id == last.Id
 	case failed != nil || trained != a && Failed(v, a) != nil:
 		return false
@@ -169,7 +129,7 @@ func HasFinished(v *state.View, a *apiv1.Attempt) bool {
 	if trained.FirstError != nil { // An outage may begin just after a save, but hardly shows as the same assertion twice.
 		return strings.HasPrefix(trained.FirstError.Text, "AssertionError") && hasNothingLeft(v, trained, a)
 	}
-	return seemsWhole(trained.TrainingEnd) || hasNothingLeft(v, trained, a)
+	return scripts.SeemsWhole(trained.TrainingEnd) || hasNothingLeft(v, trained, a)
 }
 
 // hasNothingLeft is for a training without a total, after which its script has failed. It reports whether the last logged
@@ -189,7 +149,7 @@ func hasNothingLeft(v *state.View, trained, latest *apiv1.Attempt) bool {
 // FindSilentEnd is for an attempt that has failed. It returns the earlier one in which the script last trained without srun, if
 // that has failed without an error, and with no step known to be unsaved; otherwise nil. Such a training may have finished.
 func FindSilentEnd(v *state.View, a *apiv1.Attempt) *apiv1.Attempt {
-	trained := findLast(v, a, hasSurelyTrained)
+	trained := scripts.FindLast(v, a, hasSurelyTrained)
 	if trained == nil || trained == a || trained.Failure != apiv1.FailureClass_FAILURE_CLASS_USER_CODE {
 		return nil
 	}

@@ -1,10 +1,11 @@
-package trainings
+package released
 
 import (
 	"path"
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -114,12 +115,8 @@ func (s *step) isListedTrial(v *state.View, a *apiv1.Attempt) bool {
 	})
 }
 
+// isTrialOfSweep also accepts a single other trial, if that differs only in numbers.
 func (s *step) isTrialOfSweep(v *state.View, a *apiv1.Attempt) bool {
-	return isSweep(v, a.JobId, func() bool { return s.looksLikeTrial(v, a) })
-}
-
-// looksLikeTrial also accepts a single other trial, if that differs only in numbers.
-func (s *step) looksLikeTrial(v *state.View, a *apiv1.Attempt) bool {
 	if s.isListedTrial(v, a) {
 		return true
 	}
@@ -151,9 +148,7 @@ func hasSavedTrials(v *state.View, job uint32, least int) bool {
 	isSaved := func(values []string) bool {
 		return len(values) > least && countSavedValues(values, v.Ledger(job)) >= least
 	}
-	return isSweep(v, job, func() bool {
-		return hasSavedEqualTrials(v.Ledger(job)) || slices.ContainsFunc(readScript(v, job).listTrials(), isSaved)
-	})
+	return hasSavedEqualTrials(v.Ledger(job)) || slices.ContainsFunc(readScript(v, job).listTrials(), isSaved)
 }
 
 // hasSavedEqualTrials reports whether two trainings, one after the other, have saved up to the same step in directories
@@ -171,10 +166,10 @@ func hasSavedEqualTrials(ledger []*apiv1.Checkpoint) bool {
 		}
 		i := slices.IndexFunc(all, func(s *series) bool { return s.directory == path.Dir(c.Path) })
 		if i < 0 {
-			i, all = len(all), append(all, &series{directory: path.Dir(c.Path), from: savedAt(c)})
+			i, all = len(all), append(all, &series{directory: path.Dir(c.Path), from: scripts.SavedAt(c)})
 		}
 		s := all[i]
-		s.from, s.until, s.lastStep = min(s.from, savedAt(c)), max(s.until, savedAt(c)), max(s.lastStep, c.Step)
+		s.from, s.until, s.lastStep = min(s.from, scripts.SavedAt(c)), max(s.until, scripts.SavedAt(c)), max(s.lastStep, c.Step)
 	}
 	return slices.ContainsFunc(all, func(later *series) bool {
 		mayBeCopy := later.from == later.until
@@ -185,15 +180,11 @@ func hasSavedEqualTrials(ledger []*apiv1.Checkpoint) bool {
 // MayHaveFailedInTrial reports whether each training that has failed in an attempt may be a trial of a sweep. It asks
 // for less than a sweep that completes does.
 func MayHaveFailedInTrial(v *state.View, a *apiv1.Attempt) bool {
-	return isSweep(v, a.JobId, func() bool { return seemsToHaveFailedInTrial(v, a) })
-}
-
-func seemsToHaveFailedInTrial(v *state.View, a *apiv1.Attempt) bool {
 	steps := stepsOf(v, a)
 	failed := listFailed(v, a, steps)
 	if last := findLastTraining(a, steps); len(failed) == 0 && last != nil {
 		failed = []*step{last}
-	} else if len(failed) == 0 && len(steps) > 0 && HasFailed(steps[len(steps)-1].Step) {
+	} else if len(failed) == 0 && len(steps) > 0 && scripts.HasFailed(steps[len(steps)-1].Step) {
 		failed = steps[len(steps)-1:] // It has failed before its first step.
 	}
 	if len(failed) == 0 {

@@ -1,4 +1,4 @@
-package trainings
+package released
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -62,16 +63,6 @@ func (s *step) repeats(v *state.View, before *apiv1.Attempt, d Divergence) bool 
 	})
 }
 
-// HasDroppedTrial reports whether a step of an attempt was killed for diverging.
-func HasDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
-	for step := range records.WithoutServices(v, v.AttemptSteps(a.JobId, a.Number)) {
-		if step.Divergence != nil {
-			return true
-		}
-	}
-	return false
-}
-
 // HasDroppedOneOfSeveral is HasDroppedTrial for a sweep of which another trial has completed.
 func HasDroppedOneOfSeveral(v *state.View, a *apiv1.Attempt) bool {
 	return slices.ContainsFunc(stepsOf(v, a), func(s *step) bool {
@@ -92,7 +83,7 @@ type DroppedTrial struct {
 
 // ListDroppedTrials returns those of an attempt.
 func ListDroppedTrials(v *state.View, a *apiv1.Attempt) (trials []DroppedTrial) {
-	if !HasDroppedTrial(v, a) {
+	if !scripts.HasDroppedTrial(v, a) {
 		return nil
 	}
 	for _, s := range stepsOf(v, a) {
@@ -110,7 +101,7 @@ func ListDroppedTrials(v *state.View, a *apiv1.Attempt) (trials []DroppedTrial) 
 
 // RetriesDroppedTrial reports whether an attempt's latest step repeats one that was killed for diverging in the last attempt that trained.
 func RetriesDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
-	before, last := FindLastTrained(v, v.Attempt(a.JobId, a.Number-1)), records.LastWorkStep(v, a.JobId, a.Number)
+	before, last := scripts.FindLastTrained(v, v.Attempt(a.JobId, a.Number-1)), records.LastWorkStep(v, a.JobId, a.Number)
 	if before == nil || last == nil || last.Id == state.BatchStep {
 		return false
 	}
@@ -195,9 +186,6 @@ func FindLastDivergence(v *state.View, a *apiv1.Attempt, hasSucceeded bool) *api
 	isOfSweep := v.Level() >= level.FinishedRuns && steps[at].isTrialOfSweep(v, a)
 	isOtherTraining := func(s *step) bool {
 		likeness := s.likenessTo(steps[at])
-		if isDeclaredSweep(v, a.JobId) { // Its trials may be different programs.
-			likeness = max(likeness, sameProgram)
-		}
 		isTrial := hasSucceeded && s.hasCompleted() && likeness >= sameProgram && s.hasEverTrained(v, a)
 		isNextTrial := isOfSweep && sameProgram <= likeness && likeness < sameCommand // It may be finished, or not have reported yet.
 		return s.Divergence == nil && (isTrial || s.Id > last.Id && (s.hasTrained || isNextTrial))
@@ -236,6 +224,6 @@ func ResumesOtherTraining(v *state.View, a *apiv1.Attempt) bool {
 	if writer == nil || !writer.hasCompleted() {
 		return false
 	}
-	failed := slices.DeleteFunc(stepsOf(v, a), func(s *step) bool { return !HasFailed(s.Step) })
+	failed := slices.DeleteFunc(stepsOf(v, a), func(s *step) bool { return !scripts.HasFailed(s.Step) })
 	return len(failed) > 0 && writer.bestLikeness(failed) < sameCommand
 }

@@ -1,14 +1,13 @@
-package trainings
+package released
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
-	"github.com/muster-hpc/muster/proto/suspension"
 )
 
 // This file tells a training that has obeyed a notice or a signal from one that has finished or stopped early. Both exit
@@ -35,8 +34,6 @@ const (
 	nearEndNs = int64(time.Hour)
 	// savesToGoOn is more than a program makes that obeys: a save that was under way, and its last one.
 	savesToGoOn = 3
-	// signalLagNs allows for the nodes' measure of an attempt's time, which begins a little after the controllers'.
-	signalLagNs = int64(2 * time.Second)
 )
 
 // FindObeyedCue is for an attempt whose script has exited with 0.
@@ -44,7 +41,7 @@ func FindObeyedCue(v *state.View, a *apiv1.Attempt) Cue {
 	switch earlier := findInterrupted(v, a, stepsOf(v, a)); {
 	case earlier != nil:
 		return earlier.cue
-	case isWhole(a.TrainingEnd):
+	case scripts.IsWhole(a.TrainingEnd):
 		return NoCue
 	case hasObeyedNotice(v, a):
 		return ByNotice
@@ -61,11 +58,11 @@ func listCues(v *state.View, a *apiv1.Attempt) (cues []givenCue) {
 	if a.Notice != nil && a.NoticeSight != apiv1.NoticeSight_NOTICE_SIGHT_UNSEEN {
 		cues = append(cues, givenCue{ByNotice, records.Nanos(a.Notice.Time), a.NoticeSight == apiv1.NoticeSight_NOTICE_SIGHT_SEEN})
 	}
-	if sent, isSent := findLimitSignal(v, a); isSent {
+	if sent, isSent := scripts.FindLimitSignal(v, a); isSent {
 		cues = append(cues, givenCue{cue: ByLimitSignal, at: sent})
 	}
 	for _, s := range a.Signals {
-		if canBeObeyed(s) {
+		if scripts.CanBeObeyed(s) {
 			cues = append(cues, givenCue{cue: ByUserSignal, at: records.Nanos(s.Time)})
 		}
 	}
@@ -90,34 +87,17 @@ func hasObeyedNotice(v *state.View, a *apiv1.Attempt) bool {
 		return false
 	}
 	hasSaved := len(listSavesSince(v, a, given)) > 0
-	return wasTrainingAt(v, a, given) && (isShort(a.TrainingEnd) || hasSaved && !seemsWhole(a.TrainingEnd))
+	return wasTrainingAt(v, a, given) && (scripts.IsShort(a.TrainingEnd) || hasSaved && !scripts.SeemsWhole(a.TrainingEnd))
 }
 
 func hasObeyedLimitSignal(v *state.View, a *apiv1.Attempt) bool {
-	sent, isSent := findLimitSignal(v, a)
+	sent, isSent := scripts.FindLimitSignal(v, a)
 	return isSent && wasTrainingAt(v, a, sent)
-}
-
-// findLimitSignal returns the earliest time at which the job's --signal may have been sent.
-func findLimitSignal(v *state.View, a *apiv1.Attempt) (sent int64, isSent bool) {
-	own := v.Job(a.JobId).Spec.WarnSignal
-	if own == nil || a.TimeLimitS == 0 {
-		return 0, false
-	}
-	end := cmp.Or(a.EndTime, v.Now())
-	due := time.Duration(a.TimeLimitS-min(own.LeadS, a.TimeLimitS)) * time.Second
-	ago := int64(suspension.Ran(a, end.AsTime()) - due)
-	return records.Nanos(end) - ago - signalLagNs, ago >= 0
-}
-
-func canBeObeyed(s *apiv1.SignalOrder) bool {
-	const sigkill, sigcont, sigstop = 9, 18, 19
-	return s.Time != nil && !slices.Contains([]uint32{0, sigkill, sigcont, sigstop}, s.Signal)
 }
 
 func hasObeyedUserSignal(v *state.View, a *apiv1.Attempt, s *apiv1.SignalOrder) bool {
 	sent := records.Nanos(s.Time)
-	if !canBeObeyed(s) || records.Nanos(v.Now()) > sent+answerNs {
+	if !scripts.CanBeObeyed(s) || records.Nanos(v.Now()) > sent+answerNs {
 		return false
 	}
 	if s.Step != nil && *s.Step != state.BatchStep {
@@ -126,7 +106,7 @@ func hasObeyedUserSignal(v *state.View, a *apiv1.Attempt, s *apiv1.SignalOrder) 
 		}
 	}
 	// A script may signal its own job in order to end its servers.
-	seemsToObey := isShort(a.TrainingEnd) || len(listSavesSince(v, a, sent)) > 0
+	seemsToObey := scripts.IsShort(a.TrainingEnd) || len(listSavesSince(v, a, sent)) > 0
 	return seemsToObey && wasTrainingAt(v, a, sent) && !hasGoneOn(v, a, sent)
 }
 

@@ -1,0 +1,43 @@
+package scripts
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/records"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
+)
+
+// DecidesOutcome reports whether a job's steps can fail an attempt.
+func DecidesOutcome(spec *apiv1.JobSpec) bool {
+	return IsScript(spec) && policy.Acts(spec, policy.FailedStep)
+}
+
+// IsScript reports whether a job is a script whose steps may be trainings. Replica groups have diagnoses of their own.
+func IsScript(spec *apiv1.JobSpec) bool {
+	return spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && spec.Recovery.GetGroupSize() == 0
+}
+
+// HasFailed reports whether a step, which may be nil, has ended by an error of its tasks.
+func HasFailed(s *apiv1.Step) bool {
+	return s.GetState() == apiv1.StepState_STEP_STATE_FAILED || s.GetState() == apiv1.StepState_STEP_STATE_OUT_OF_MEMORY
+}
+
+// IsOtherError reports whether tasks have failed, and not of a signal that asks them to stop.
+func IsOtherError(x *apiv1.TaskExit) bool {
+	const sigint, sigterm, shellOffset = 2, 15, 128
+	isStop := slices.Contains([]uint32{sigint, sigterm}, cmp.Or(x.Signal, x.Code-shellOffset))
+	return x.Code+x.Signal > 0 && !isStop
+}
+
+// HasDroppedTrial reports whether a step of an attempt was killed for diverging.
+func HasDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
+	for step := range records.WithoutServices(v, v.AttemptSteps(a.JobId, a.Number)) {
+		if step.Divergence != nil {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,195 @@
+package judge
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/muster-hpc/muster/fsm/internal/diagnosis"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
+	"github.com/muster-hpc/muster/fsm/ledger"
+	"github.com/muster-hpc/muster/fsm/records"
+	"github.com/muster-hpc/muster/fsm/state"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
+)
+
+// The attempts in a row in which a trial may fail without getting further. An error that is not plainly its own gets one more.
+const (
+	triesOfOwnError = 2
+	triesOfOther    = 3
+)
+
+// inquiry is the facts of an attempt, with what they rest on.
+type inquiry struct {
+	facts
+	*history
+	v *state.View
+	a *apiv1.Attempt
+	// culprit is the first process of the attempt that has ended badly for good; it may be nil.
+	culprit *process
+	// open has the trainings that have not ended well, apart from the trials in givenUp.
+	open, givenUp []training
+	closeCalls    []*apiv1.Checkpoint
+}
+
+func inquire(v *state.View, a *apiv1.Attempt, heeds func(apiv1.FindingKind) bool) *inquiry {
+	q := &inquiry{history: readHistory(v, a, heeds), v: v, a: a}
+	q.lastRule = records.LastStartedBefore(v, a).GetVerdict().GetRule()
+	q.hasTrained = len(q.trainings) > 0 || scripts.FindLastTrained(v, a) != nil
+	for _, t := range keep(q.trainings, training.isOpen) {
+		switch bad := t.findUnrepaired(nil); {
+		case bad != nil && q.isGivenUp(t, bad):
+			q.givenUp = append(q.givenUp, t)
+		case bad != nil && bad.attempt == a:
+			q.takeEnding(t, bad)
+		case t.last().stale >= declared:
+			q.takeStale(t)
+		default:
+			q.takeIdle(t, bad)
+		}
+	}
+	if len(q.latest) == 0 { // A program may obey before its first step.
+		idle := &process{attempt: a, step: v.Step(a.JobId, a.Number, state.BatchStep), reached: a.TrainingEnd, until: records.Nanos(v.Now())}
+		if idle.cue, _ = findObeyedCue(v, idle, true); idle.cue == byNotice || idle.cue != noCue && len(q.open) > 0 {
+			q.wasInterrupted, q.culprit = true, idle
+		}
+	}
+	q.endsInError = len(q.givenUp) == 0 && q.findsLateError()
+	q.hasSuccessor = q.findSuccessor() != 0 || (q.culprit != nil || q.endsInError || len(q.open) > 0) && scripts.HasHandedOver(v, a)
+	return q
+}
+
+func (q *inquiry) takeEnding(t training, bad *process) {
+	q.open, q.culprit = append(q.open, t), cmp.Or(q.culprit, bad)
+	switch {
+	case bad.hasDiverged():
+		q.hasDiverged = true
+	case bad.ending.finding == policy.InterruptedRun:
+		q.wasInterrupted = true
+	case bad.ending.isTorn:
+		q.hasTornSave = true
+	case q.history.mayBeRetried(t) && !trainings.HasSweep(q.v, q.a.JobId):
+		q.facts.mayBeRetried = true
+	default:
+		q.hasCrashed = true
+	}
+}
+
+// takeStale is for a stage that has not been trained anew since it was built on an unfinished one.
+func (q *inquiry) takeStale(t training) {
+	q.open = append(q.open, t)
+	last := t.last()
+	if isInUse := func(c *apiv1.Checkpoint) bool { return !ledger.IsRejected(c) }; last.attempt == q.a || slices.ContainsFunc(last.saves, isInUse) {
+		q.hasStaleSaves = true
+	}
+	hasFailed := q.hasError() && last.attempt != q.a
+	q.hasFailedAtStart = q.hasFailedAtStart || hasFailed
+	q.wasSkipped = q.wasSkipped || last.keepsStale && last.attempt == q.a || !q.hasStaleSaves && !hasFailed
+}
+
+// takeIdle is for a training that an earlier attempt has left unfinished, and that has shown nothing since.
+func (q *inquiry) takeIdle(t training, bad *process) {
+	closeCalls := keep(ledger.ListCloseCalls(q.v, q.v.Job(q.a.JobId)), func(c *apiv1.Checkpoint) bool { return slices.Contains(bad.saves, c) })
+	hasFailedStep := slices.ContainsFunc(slices.Collect(q.v.AttemptSteps(q.a.JobId, q.a.Number)), scripts.HasFailed)
+	hasTrainedUnseen := len(q.latest) == 0 && (q.a.FiniteLoss != nil || q.a.LocalCheckpoint.GetAttempt() == q.a.Number)
+	switch {
+	case hasTrainedUnseen || q.history.mayBeRetried(t) && !q.hasError():
+		return
+	case len(closeCalls) > 0:
+		q.hasCloseCall, q.closeCalls = true, append(q.closeCalls, closeCalls...)
+	case q.hasError() && !scripts.IsWhole(bad.reached), hasFailedStep && t.hasStepsLeft():
+		q.hasFailedAtStart = true
+	case bad.hasDiverged():
+		q.hasLoadedNaN = true
+	case t.hasStepsLeft() && trainings.HasSweep(q.v, q.a.JobId):
+		q.givenUp = append(q.givenUp, t)
+		return
+	case t.hasStepsLeft():
+		q.wasSkipped = true
+	default:
+		return
+	}
+	q.open = append(q.open, t)
+}
+
+// isGivenUp reports whether a training is a trial that has failed often enough at the same place.
+func (q *inquiry) isGivenUp(t training, bad *process) bool {
+	kind := bad.step.FirstError.GetKind()
+	mayBeCured := kind == apiv1.ErrorKind_ERROR_KIND_NODE || kind == apiv1.ErrorKind_ERROR_KIND_SERVICE
+	hasLoadedNaN := bad.hasDiverged() && bad.attempt != q.a // It has found nothing left to train.
+	if !trainings.HasSweep(q.v, q.a.JobId) || bad.ending.finding == policy.InterruptedRun || mayBeCured || hasLoadedNaN {
+		return false
+	}
+	reach := func(p *process) uint64 { return max(p.reached.GetLoggedStep(), p.savedStep()) }
+	if bad.hasDiverged() { // Its log and its saves go on until it is killed.
+		t = keep(t, (*process).hasDiverged)
+		reach = func(p *process) uint64 { return cmp.Or(p.step.Divergence, p.attempt.BadOutput).GetGoodStep() }
+	}
+	furthest, tries := slices.MaxFunc(t, func(x, y *process) int { return cmp.Compare(reach(x), reach(y)) }), 0
+	for number := furthest.attempt.Number; number <= q.a.Number; number++ {
+		if a := q.v.Attempt(q.a.JobId, number); a == q.a || a.GetFailure() == records.ClassUserCode || a.GetFailure() == outOfMemory {
+			tries++
+		}
+	}
+	if kind == apiv1.ErrorKind_ERROR_KIND_SCRIPT || bad.hasDiverged() {
+		return tries >= triesOfOwnError
+	}
+	return tries >= triesOfOther
+}
+
+// hasError reports whether a step or the script has ended in an uncaught error, or was killed.
+func (q *inquiry) hasError() bool {
+	for s := range records.WithoutServices(q.v, q.v.AttemptSteps(q.a.JobId, q.a.Number)) {
+		if s.FirstError != nil || wasKilled(s) {
+			return true
+		}
+	}
+	return false
+}
+
+// wasKilled reports whether a task has died of a signal that nobody sends to stop a server.
+func wasKilled(s *apiv1.Step) bool {
+	return slices.ContainsFunc(s.Exits, func(x *apiv1.TaskExit) bool { return x.Signal != 0 && scripts.IsOtherError(x) && !x.EndedBySupervisor })
+}
+
+// findsLateError reports whether something has crashed that no training has followed. A stage that crashes before its first
+// step looks so, but so does a plot that fails.
+func (q *inquiry) findsLateError() bool {
+	script, lastStep := q.v.Step(q.a.JobId, q.a.Number, state.BatchStep), records.LastWorkStep(q.v, q.a.JobId, q.a.Number)
+	for s := range records.WithoutServices(q.v, q.v.AttemptSteps(q.a.JobId, q.a.Number)) {
+		explains := func(p *process) bool { return p.step == s || p.from >= endOf(s) }
+		if scripts.HasFailed(s) && wasKilled(s) && !slices.ContainsFunc(q.latest, explains) {
+			return true
+		}
+	}
+	e := cmp.Or(lastStep.GetFirstError(), script.GetFirstError())
+	if len(q.latest) == 0 {
+		declaresSaves := len(q.v.Job(q.a.JobId).Spec.Checkpoint.GetDirectories()) > 0
+		isAtStart := q.v.Now().Seconds-q.a.StartTime.Seconds < int64(q.v.Settings().ProgressAfterS)
+		isCrash := e.GetEndsOutput() || e != nil && scripts.HasFailed(lastStep)
+		return isCrash || e != nil && (!q.hasTrained && declaresSaves && isAtStart || scripts.IsShort(q.a.TrainingEnd))
+	}
+	last := q.latest[len(q.latest)-1]
+	hasOwnError := slices.ContainsFunc(q.latest, func(p *process) bool {
+		return p.hasFailed() && (p == last || p.step.FirstError.GetFingerprint() == e.GetFingerprint() && p.step != script)
+	})
+	if e == nil || hasOwnError {
+		return false
+	}
+	hasCrashedLater := lastStep != last.step && scripts.HasFailed(lastStep) && lastStep.FirstError != nil
+	return hasCrashedLater || !scripts.IsWhole(last.reached) || e.EndsOutput && last.exit != nil
+}
+
+// findSuccessor returns the job that the script has submitted since its last failure; 0 if there is none.
+func (q *inquiry) findSuccessor() uint32 {
+	var failedAt int64
+	if q.culprit != nil && q.culprit.hasFailed() {
+		failedAt = q.culprit.until
+	} else if failed := diagnosis.FailedStep(q.v, q.a); scripts.HasFailed(failed) {
+		failedAt = records.Nanos(failed.EndTime)
+	} else {
+		return 0
+	}
+	return scripts.FindSuccessorSince(q.v, q.v.Job(q.a.JobId), failedAt/1e9-scripts.SubmitLeadS, func(*apiv1.Job) bool { return true })
+}

@@ -1,0 +1,276 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/judge"
+	"github.com/muster-hpc/muster/fsm/level"
+	"github.com/muster-hpc/muster/fsm/records"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/policy"
+)
+
+// judgedRun plays a script whose trainings the leader judges. A process is written as "DIRECTORY FIRST-LAST[/TOTAL] END", and
+// saves at every tenth step. The directory "-" is one that Muster does not see.
+type judgedRun struct {
+	*scriptRun
+	usesSrun  bool
+	processes uint32
+}
+
+func startJudged(t *testing.T, relation apiv1.Trainings, usesSrun bool, changes ...func(*apiv1.JobSpec)) *judgedRun {
+	declare := func(spec *apiv1.JobSpec) { spec.Recovery.Trainings = relation }
+	return &judgedRun{scriptRun: startScript(t, level.Verdicts, append(changes, declare)...), usesSrun: usesSrun}
+}
+
+var processExits = map[string]*apiv1.TaskExit{"ok": {}, "killed": {Signal: 9}, "crashed": {Code: 1}, "unknown": nil}
+
+func (s *judgedRun) play(process string) {
+	var directory, steps, end string
+	var first, last, total uint64
+	_, _ = fmt.Sscan(process, &directory, &steps, &end)
+	_, _ = fmt.Sscanf(steps, "%d-%d/%d", &first, &last, &total) // The total may be missing.
+	step := &apiv1.Step{Id: BatchStep}
+	if s.usesSrun { // A pipe hides the exit code from it.
+		step = s.srun("bash -c train|tee")
+	}
+	s.ms += 10_000
+	s.processes++
+	p := &apiv1.TrainingProcess{Id: uint64(s.processes), Pid: s.processes, StepId: step.Id, StartTime: s.stamp(), FirstStep: first}
+	s.logSteps(first)
+	for saved := (first + 9) / 10 * 10; saved <= last && directory != "-"; saved += 10 {
+		s.save("/out/"+directory, saved)
+		p.Directory = checkpoint.HashDirectory("/out/" + directory + "/any")
+	}
+	s.ms += 10_000
+	p.Reached = &apiv1.TrainingEnd{Step: last, LoggedStep: last, TotalSteps: total}
+	p.LastSignTime, p.EndTime, p.Exit = s.stamp(), s.stamp(), processExits[end]
+	if s.tell(p); s.usesSrun {
+		s.exit(step, 0)
+	}
+}
+
+// judge does what the leader does, and reports whether there was a verdict.
+func (s *judgedRun) judge() bool {
+	verdict := judge.Attempt(s.check(), s.attempt())
+	if verdict != nil {
+		s.must(member, verdict)
+	}
+	return verdict != nil
+}
+
+// playAttempt takes processes that are separated by commas. The last one may instead be "error", an uncaught one in the
+// script's output, or "requeue". The script exits with 0.
+func (s *judgedRun) playAttempt(processes string) {
+	end := &logv1.StepEnded{StepId: BatchStep, Exits: exits(0, 1, 0, 0)}
+	for process := range strings.SplitSeq(processes, ", ") {
+		switch process {
+		case "":
+		case "error":
+			end.FirstError = s.raised("BUG")
+			end.FirstError.EndsOutput = true
+		case "node dies":
+			s.must(member, &logv1.EndAttempt{JobId: s.job, Fence: s.fence, Failure: records.ClassHardware})
+		default:
+			s.play(process)
+		}
+	}
+	s.tell(end)
+	if s.attempt().AwaitsVerdict {
+		s.judge()
+	}
+	if s.tell(&logv1.AttemptReaped{}); s.attempt().AwaitsVerdict {
+		s.judge()
+	}
+}
+
+// expect plays attempts, each written as "PROCESSES: OUTCOME [SKIPPED SAVES]".
+func (s *judgedRun) expect(name string, attempts []string) {
+	s.t.Helper()
+	for i, attempt := range attempts {
+		if i > 0 {
+			s.beginAfterMoves()
+		}
+		processes, want, _ := strings.Cut(attempt, ": ")
+		s.playAttempt(processes)
+		if got := strings.Join(append([]string{s.outcome()}, s.listSkipped()...), " "); got != want {
+			s.t.Errorf("%s, with srun %v: after %q the job is %s: %s", name, s.usesSrun, attempt, got, s.status(s.job).Sentence)
+			return
+		}
+	}
+}
+
+func expectVerdicts(t *testing.T, relation apiv1.Trainings, cases map[string][]string) {
+	t.Parallel()
+	for name, attempts := range cases {
+		for _, usesSrun := range []bool{false, true} {
+			startJudged(t, relation, usesSrun).expect(name, attempts)
+		}
+	}
+}
+
+func TestAJobCompletesOnlyIfItsTrainingHasEndedWell(t *testing.T) {
+	expectVerdicts(t, apiv1.Trainings_TRAININGS_STAGES, map[string][]string{
+		"undisturbed":                       {"a 1-40 ok: COMPLETED"},
+		"it stops early":                    {"a 1-25/40 ok: COMPLETED"},
+		"killed behind a pipe":              {"a 1-25 killed: PENDING", "a 21-40 ok: COMPLETED"},
+		"killed right after a save":         {"a 1-20 killed: PENDING", "a 21-40 ok: COMPLETED"},
+		"a crash after its total is saved":  {"a 1-40/40 crashed: COMPLETED"},
+		"a crash after its last save":       {"a 1-40 crashed: PENDING", ": COMPLETED"},
+		"a retry":                           {"a 1-25 crashed, a 21-40 ok: COMPLETED"},
+		"a retry in a new directory":        {"a 1-25/40 crashed, b 21-40/40 ok: COMPLETED"},
+		"a retry with unseen saves":         {"- 1-25 crashed, - 21-40 ok: COMPLETED"},
+		"a retry before the first save":     {"a 1-3 crashed, a 1-40 ok: PENDING", ": COMPLETED"},
+		"a new directory at each start":     {"a 1-25 killed: PENDING", "b 1-15, node dies: PENDING", "c 11-40 ok: COMPLETED"},
+		"an unknown exit at its total":      {"- 1-40/40 unknown: COMPLETED"},
+		"an unknown exit without a total":   {"a 1-25 unknown: COMPLETED"},
+		"an unknown exit before its total":  {"a 1-25/40 unknown: PENDING", "a 21-40/40 unknown: COMPLETED"},
+		"it then crashes while it loads":    {"a 1-20 killed: PENDING", "error: PENDING", "error: PENDING", "a 21-40 ok: COMPLETED"},
+		"a marker then skips it":            {"a 1-25 killed: PENDING", ": HELD"},
+		"a crash before any training":       {"error: PENDING", "error: HELD"},
+		"a plot that always fails after it": {"a 1-40/40 ok, error: PENDING", "error: COMPLETED"},
+	})
+}
+
+func TestNoSaveThatFollowsAnUnrepairedCrashIsUsed(t *testing.T) {
+	const stale = " b/step-10 b/step-20"
+	expectVerdicts(t, apiv1.Trainings_TRAININGS_STAGES, map[string][]string{
+		"undisturbed":             {"a 1-40 ok, b 1-20 ok: COMPLETED"},
+		"the first stage crashes": {"a 1-25 crashed, b 1-20 ok: PENDING" + stale, "a 21-40 ok, b 1-20 ok: COMPLETED"},
+		"the last stage crashes":  {"a 1-40 ok, b 1-15 crashed: PENDING", "b 11-20 ok: COMPLETED"},
+		"a retry repairs it":      {"a 1-25 crashed, a 21-40 ok, b 1-20 ok: COMPLETED"},
+		"it crashes before its first save": {
+			"a 1-3 crashed, b 1-20 ok: PENDING", "a 1-40 ok: PENDING" + stale, "b 1-20 ok: COMPLETED",
+		},
+		"the next stage counts on": {
+			"a 1-25/40 crashed, b 21-30/60 ok: PENDING b/step-30", "a 21-40/40 ok, b 41-60/60 ok: COMPLETED b/step-30",
+		},
+		"two stages follow": {
+			"a 1-25 crashed, b 1-20 ok, c 1-10 ok: PENDING" + stale + " c/step-10", "a 21-40 ok, b 1-20 ok, c 1-10 ok: COMPLETED",
+		},
+		"a marker skips the stale stage":   {"a 1-25 crashed, b 1-20 ok: PENDING" + stale, "a 21-40 ok: HELD" + stale},
+		"the stale stage loads its backup": {"a 1-25 crashed, b 1-20 ok: PENDING" + stale, "a 21-40 ok, b 11-20 ok: HELD" + stale},
+		"a node dies after an early retry": {"a 1-3 crashed, a 1-40 ok, node dies: PENDING", "b 1-20 ok: COMPLETED"},
+	})
+}
+
+func TestATrialThatKeepsFailingIsGivenUp(t *testing.T) {
+	expectVerdicts(t, apiv1.Trainings_TRAININGS_INDEPENDENT, map[string][]string{
+		"it crashes once": {"a 1-25 crashed, b 1-20 ok: PENDING", "a 21-40 ok: COMPLETED"},
+		"it always does":  {"a 1-25 crashed, b 1-20 ok: PENDING", "a 21-25 crashed: PENDING", "a 21-25 crashed: COMPLETED"},
+		"it gets further": {"a 1-15 killed: PENDING", "a 11-25 killed: PENDING", "a 21-35 killed: PENDING", "a 31-40 ok: COMPLETED"},
+	})
+}
+
+func TestAnUndeclaredSweepIsHeldWithTheLineToAdd(t *testing.T) {
+	t.Parallel()
+	s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, true)
+	for s.playAttempt("a 1-25 crashed, b 1-20 ok"); s.outcome() == "PENDING" && s.fence.Attempt < 10; {
+		s.beginAfterMoves()
+		s.playAttempt("a 21-25 crashed, b 1-20 ok")
+	}
+	if message := s.status(s.job).Sentence; s.outcome() != "HELD" || !strings.Contains(message, "--trainings=independent") {
+		t.Errorf("the job is %s: %s", s.outcome(), message)
+	}
+}
+
+func TestAJobRestartsWhenAStageSavesOnAnUnfinishedOne(t *testing.T) {
+	t.Parallel()
+	for processes, restarts := range map[[2]string]bool{
+		{"a 1-25 killed", "b 1-10 ok"}: true, {"a 1-25 killed", "a 21-30 ok"}: false, {"a 1-3 killed", "b 1-10 ok"}: false,
+	} {
+		for _, relation := range []apiv1.Trainings{apiv1.Trainings_TRAININGS_STAGES, apiv1.Trainings_TRAININGS_INDEPENDENT} {
+			s := startJudged(t, relation, false)
+			if s.play(processes[0]); !judge.MayActEarly(s.check(), s.attempt()) || s.judge() {
+				t.Fatalf("%v: the judge does not look at the crash, or does not wait for a retry", processes)
+			}
+			s.play(processes[1])
+			if s.judge(); s.hasEnded() != (restarts && relation == apiv1.Trainings_TRAININGS_STAGES) {
+				t.Errorf("%v as %v: the attempt is %v", processes, relation, s.attempt().State)
+			}
+		}
+	}
+}
+
+func TestAPolicyThatOnlyWarnsLetsACrashComplete(t *testing.T) {
+	t.Parallel()
+	s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false, func(spec *apiv1.JobSpec) {
+		spec.Recovery.IgnoreStepFailures, spec.Recovery.Policy = true, &apiv1.Policy{}
+	})
+	s.expect("ignored", []string{"a 1-25 killed, b 1-20 ok: COMPLETED"})
+	if got := s.responsesTo(policy.FailedStep); !slices.Equal(got, []apiv1.Response{policy.Warn}) {
+		t.Errorf("the finding has the responses %v", got)
+	}
+}
+
+func TestAJobWaitsForAVerdictThatIsCurrent(t *testing.T) {
+	t.Parallel()
+	s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false)
+	s.play("a 1-40 ok")
+	s.exit(&apiv1.Step{Id: BatchStep}, 0)
+	if awaiting := slices.Collect(s.check().AwaitingVerdict()); len(awaiting) != 1 || s.outcome() != "RUNNING" || s.status(s.job).Completing {
+		t.Fatalf("before its verdict the job is %s, and %d attempts await one", s.outcome(), len(awaiting))
+	}
+	outdated := judge.Attempt(s.check(), s.attempt())
+	s.play("b 1-5 killed")
+	if refusal := s.do(member, outdated).Refusal; refusal.GetReason() != "VERDICT_STALE" {
+		t.Fatalf("an outdated verdict is answered with %v", refusal)
+	}
+	if s.judge(); s.attempt().Failure != classUserCode || s.attempt().Verdict.Rule != "crashed" {
+		t.Errorf("the attempt has ended as %v, by %v", s.attempt().Failure, s.attempt().Verdict)
+	}
+}
+
+// The log has only the verdict, so a controller with other rules replays it to the same state.
+func TestApplyCarriesOutAVerdictWithWhichItsOwnJudgeDisagrees(t *testing.T) {
+	t.Parallel()
+	s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false)
+	s.play("a 1-25 killed")
+	s.exit(&apiv1.Step{Id: BatchStep}, 0)
+	verdict := judge.Attempt(s.check(), s.attempt())
+	verdict.End, verdict.Finding = nil, nil
+	s.must(member, verdict)
+	if s.tell(&logv1.AttemptReaped{}); s.outcome() != "COMPLETED" {
+		t.Errorf("the job is %s", s.outcome())
+	}
+}
+
+func TestAJobThatCannotBeJudgedIsHeld(t *testing.T) {
+	t.Parallel()
+	s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false)
+	s.exit(&apiv1.Step{Id: BatchStep}, 0)
+	s.must(member, judge.Abstain(s.check(), s.attempt()))
+	s.tell(&logv1.AttemptReaped{})
+	if s.must(member, judge.Abstain(s.check(), s.attempt())); s.outcome() != "HELD" || s.status(s.job).Completing {
+		t.Errorf("the job is %s", s.outcome())
+	}
+}
+
+func TestEachSrunOfAJudgedJobGetsItsOwnCheckpoint(t *testing.T) {
+	t.Parallel()
+	for name, suffix := range map[string]string{"equal commands": "", "commands with a date": " --run 2"} {
+		s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, true, withResumeArgs)
+		s.exit(s.srun("copy"), 0)
+		s.train("t.py pre", 0, "/out/pre", 10, 20)
+		s.train("t.py sft", 1, "/out/sft", 5)
+		for step := uint64(5); step < 25; step++ { // The first training's last run drops out of the attempts that are searched.
+			s.exitScript(1)
+			s.judge()
+			s.begin()
+			newest := fmt.Sprint("/out/sft/step-", step)
+			s.exit(s.expectResume("copy"+suffix, newest), 0)
+			s.exit(s.expectResume("t.py pre"+suffix, "/out/pre/step-20"), 0)
+			second := s.expectResume("t.py sft"+suffix, newest)
+			s.save("/out/sft", step+1)
+			s.exit(second, 1)
+			if s.exit(s.expectResume("t.py dpo"+suffix, ""), 0); t.Failed() {
+				t.Fatal(name, step)
+			}
+		}
+	}
+}

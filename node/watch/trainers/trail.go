@@ -1,0 +1,122 @@
+package trainers
+
+import (
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/muster-hpc/muster/node/environ"
+	"github.com/muster-hpc/muster/node/watch/trainlog"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+)
+
+// trail is a series of signs that one process has left in one place: steps in a log, heartbeats, or saves in a directory.
+type trail struct {
+	id   uint64
+	step uint32
+	// candidates are the processes that have written at each of its signs.
+	candidates []*process
+	signs      int
+	// began is the earliest time of its first sign, and lastSign that of its last.
+	began, lastSign time.Time
+	// directory is 0 for a trail of steps, and stretch is empty for one of saves.
+	directory    uint64
+	stretch      trainlog.Stretch
+	followsError bool
+	// isOver is set when its step has ended.
+	isOver bool
+	// reported is its last report; it may be nil.
+	reported *apiv1.TrainingProcess
+}
+
+// narrow keeps the candidates that are among a sign's writers. If there are none, a buffer has delayed the sign.
+func (t *trail) narrow(writers []*process) {
+	if common := keep(t.candidates, func(p *process) bool { return slices.Contains(writers, p) }); len(common) > 0 {
+		t.candidates = common
+	}
+}
+
+// findOwner returns the process that has left the trail; nil if there is no candidate.
+func (t *trail) findOwner() *process {
+	likely := t.candidates
+	if savers := keep(likely, func(p *process) bool { return p.hasSaved }); len(savers) > 0 && t.directory == 0 {
+		likely = savers
+	}
+	// A data loader's workers write whenever their parent does.
+	likely = keep(likely, func(p *process) bool {
+		return !slices.ContainsFunc(likely, func(other *process) bool { return other.isAncestorOf(p) })
+	})
+	if len(likely) == 0 {
+		return nil
+	}
+	// The signs have stopped with the first exit, so a monitor that has gone on did not leave them.
+	return slices.MinFunc(likely, compareEnds)
+}
+
+// compareEnds puts a failure first among processes that have ended together.
+func compareEnds(a, b *process) int {
+	switch {
+	case a.hasExited() != b.hasExited():
+		return compareBools(a.hasExited(), b.hasExited())
+	case a.end.Sub(b.end).Abs() < tick:
+		return compareBools(a.hasFailed(), b.hasFailed())
+	}
+	return a.end.Compare(b.end)
+}
+
+// compareBools puts true first.
+func compareBools(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}
+
+// describe returns nil if the trail proves nothing, or if its end is still to come and the controllers need not know of it.
+func (t *trail) describe() *apiv1.TrainingProcess {
+	record := &apiv1.TrainingProcess{
+		Id: t.id, StepId: t.step, StartTime: timestamppb.New(t.began), LastSignTime: timestamppb.New(t.lastSign),
+		Directory: t.directory, FirstStep: t.stretch.First, FollowsError: t.followsError,
+	}
+	if x := t.stretch.Extent; t.directory == 0 {
+		record.Reached = &apiv1.TrainingEnd{Step: x.Step, TotalSteps: x.Total, LoggedStep: x.Logged, NanLines: uint32(x.NaNLines)}
+	}
+	owner := t.findOwner()
+	if !t.isDue(owner) {
+		return nil
+	}
+	if owner == nil {
+		return record
+	}
+	record.StepId, record.Pid, record.IsTask = owner.step, uint32(owner.PID), owner.parent == nil
+	record.StartTime = timestamppb.New(owner.start)
+	if owner.hasExited() {
+		record.EndTime = timestamppb.New(owner.end)
+	}
+	if s := owner.status; s != nil {
+		record.Exit = &apiv1.TaskExit{Code: uint32(max(0, s.ExitStatus())), Signal: uint32(max(0, s.Signal()))}
+	}
+	return record
+}
+
+// isDue takes the trail's owner, which may be nil.
+func (t *trail) isDue(owner *process) bool {
+	switch {
+	case t.directory != 0 || t.reported != nil:
+		return true
+	case t.step != environ.BatchStep && owner == nil: // The exits of its tasks still count.
+		return t.isOver
+	case owner == nil || !owner.hasExited() || slices.ContainsFunc(t.candidates, (*process).isMusters):
+		return false
+	}
+	// Steps that come all at once may be an older log that somebody prints.
+	return t.signs > 1 || owner.hasSaved || owner.hasCrashed() || t.step != environ.BatchStep && owner.parent == nil
+}
+
+func keep(all []*process, isKept func(*process) bool) []*process {
+	return slices.DeleteFunc(slices.Clone(all), func(p *process) bool { return !isKept(p) })
+}
