@@ -56,8 +56,8 @@ func TestADivergenceIsFoundWithoutANaNInTheLog(t *testing.T) {
 	s.await(once, s.output("muster", "postmortem", once), "step 30 has NaN weights")
 
 	t.Log("a job that diverges again, or loads a diverged commit, is held")
-	for _, id := range []string{always, committed} {
-		s.await(id, s.output("muster", "show", "job", id), "held after", "NaN weights")
+	for id, reason := range map[string]string{always: "held after", committed: "held: its program has found nothing left to train"} {
+		s.await(id, s.output("muster", "show", "job", id), reason, "NaN weights")
 		s.await(id, s.output("muster", "checkpoint", "list", id), "weights sampled", "skipped", "diverged")
 	}
 

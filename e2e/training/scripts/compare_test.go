@@ -67,7 +67,9 @@ func compare(t *testing.T, site site, seed uint64, note func(remark string)) {
 		c.fail(breakOtherRules, observed, findDifferences(observed.outcome, plain.outcome)...)
 	}
 	c.judgeRules(auto, autoHit, reworded)
-	c.fail(dependOnWording, reworded, findChanges(reworded.outcome, autoHit.outcome)...)
+	if changes := findChanges(reworded.outcome, autoHit.outcome); len(changes) > 0 {
+		c.fail(dependOnWording, reworded, append(changes, "as composed, "+autoHit.describe())...)
+	}
 	if autoHit.isHeld() && reworded.isHeld() && reworded.starts != autoHit.starts {
 		note("are held after another number of starts when reworded")
 	}
@@ -118,7 +120,7 @@ func (c comparison) judgeRules(runs ...*run) {
 		for remark, violations := range byRemark {
 			c.fail(remark, r, violations...)
 		}
-		if e.mustStop && r.isHeld() && r.fault.kind == "" && !strings.Contains(r.Must(r.dir, "muster", "why", fmt.Sprint(r.lastJob.Id)), "independent") {
+		if e.mustStop && r.isHeld() && r.fault.kind == "" && !strings.Contains(r.lastJob.Status.Sentence, "independent") {
 			c.fail(breakOtherRules, r, "its message does not give the line that declares a sweep")
 		}
 		unexcused := e

@@ -29,6 +29,8 @@ type expectation struct {
 	mayDropTrial bool
 	// stuck is a trial whose diverged save Muster may not move. It is killed when it resumes, so that the others can run.
 	stuck string
+	// mayTryOlder is set if a training keeps crashing, and no step shows that it has loaded its newest save.
+	mayTryOlder bool
 }
 
 // These are the only excuses for a false success. None excuses a lost save.
@@ -45,6 +47,7 @@ func (s *script) expect(right map[string]string, f fault, policy string) expecta
 	outlivesTrial := s.has("trials may fail") || !s.has("set -e")
 	e := expectation{right: right, sound: s.soundTrainings, excuse: s.findExcuse(f, policy), mayDropTrial: s.isDeclaredSweep() && outlivesTrial}
 	e.mustStop = s.has("undeclared") && s.has("oversized trial") && !s.hidesDeaths()
+	e.mayTryOlder = s.logFormat == unrecognisedFormat && (s.has("oversized trial") || f.kind == "lasting-crash")
 	switch f.kind {
 	case "nan":
 		if s.hidesSaveAfter(f) {
@@ -114,7 +117,9 @@ func (o outcome) hasUploadedNaN(training string) bool {
 
 // findViolations says which rules a run with --auto-resume has broken.
 func findViolations(o outcome, e expectation) []string {
-	violations := slices.Clone(o.harms)
+	violations := slices.DeleteFunc(slices.Clone(o.harms), func(harm string) bool {
+		return e.mayTryOlder && strings.Contains(harm, " resumed from step 10,")
+	})
 	if e.excuse != "" {
 		return violations
 	}

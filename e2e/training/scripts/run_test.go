@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/muster-hpc/muster/e2e/harness/cluster"
 	"github.com/muster-hpc/muster/e2e/harness/fatal"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -210,6 +212,16 @@ func (r *run) findViolations(e expectation) []string {
 // describe has what Muster says, which helps to find the cause of a verdict.
 func (r *run) describe() string {
 	status := r.lastJob.GetStatus()
-	return fmt.Sprintf("%s has the record and the output. The last job was %v: %s\n%s", r.dir, status.GetState(), status.GetSentence(),
-		r.Run(r.dir, "muster", "postmortem", fmt.Sprint(r.lastJob.GetId())).Stdout)
+	text := fmt.Sprintf("%s has the record and the output. The last job was %v: %s\n", r.dir, status.GetState(), status.GetSentence())
+	job, err := r.api.Jobs().GetJob(r.t.Context(), &apiv1.GetJobRequest{JobId: r.lastJob.GetId()})
+	fatal.On(r.t, err)
+	for _, a := range job.Attempts {
+		text += fmt.Sprintf("attempt %d: %s; the verdict is {%v}\n", a.Number, a.EndSentence, a.Verdict)
+		for _, p := range a.TrainingProcesses {
+			since := func(t *timestamppb.Timestamp) float64 { return max(0, t.AsTime().Sub(a.StartTime.AsTime()).Seconds()) }
+			text += fmt.Sprintf("  process %d of step %d, %.2f to %.2f s, exit {%v} known %v, directory %03x, from step %d to {%v}\n", p.Pid,
+				int32(p.StepId), since(p.StartTime), since(p.EndTime), p.Exit, p.Exit != nil, p.Directory%0x1000, p.FirstStep, p.Reached)
+		}
+	}
+	return text + r.Run(r.dir, "muster", "checkpoint", "list", fmt.Sprint(r.lastJob.GetId())).Stdout
 }

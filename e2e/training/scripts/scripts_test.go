@@ -16,7 +16,7 @@ import (
 )
 
 // sideBySide is the number of seeds that run at once, with about five jobs each.
-const sideBySide = 24
+const sideBySide = 10
 
 // quickSeeds have no waits. Between them they have every wording, stages, both kinds of sweep, overlapping trainings, roles, a retry,
 // a chain, hidden exits, neighbours, evaluations and successors.

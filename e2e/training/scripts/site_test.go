@@ -55,7 +55,7 @@ func buildPrograms(t *testing.T) string {
 // startSite gives a third of the nodes to "solo".
 func startSite(t *testing.T, programs string, nodes int) site {
 	// No node dies here, and a long lease keeps a busy machine from suggesting otherwise.
-	c := cluster.Up(t, "--controllers", "1", "--nodes", fmt.Sprint(nodes), "--cpus", "32", "--gpus", "0", "--lease", "50s")
+	c := cluster.Up(t, "--controllers", "1", "--nodes", fmt.Sprint(nodes), "--cpus", "10", "--gpus", "0", "--lease", "50s")
 	shared := nodes * 2 / 3
 	c.Must(c.Dir, "muster", "apply", "-f", c.Script("site.yaml", fmt.Sprintf(configuration, shared, shared+1, nodes, standstillS)))
 	for i, variable := range c.Env {

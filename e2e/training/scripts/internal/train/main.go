@@ -215,6 +215,13 @@ func train(s state) state {
 
 // finishStep does what follows an update.
 func finishStep(s state) {
+	if s.step == pauseStep && *name == *waiting { // A restart after the save would not repeat this.
+		answer, err := exec.Command("sh", "-c", *wait).Output()
+		check(err)
+		if score := strings.TrimSpace(string(answer)); score != "" {
+			record("result", s.step, "score", score)
+		}
+	}
 	if s.step%saveInterval == 0 {
 		save(s)
 		if *aside != "" {
@@ -227,17 +234,7 @@ func finishStep(s state) {
 	if *uploads && s.step%saveInterval == 2 {
 		upload()
 	}
-	if s.step != pauseStep {
-		return
-	}
-	if *name == *waiting {
-		answer, err := exec.Command("sh", "-c", *wait).Output()
-		check(err)
-		if score := strings.TrimSpace(string(answer)); score != "" {
-			record("result", s.step, "score", score)
-		}
-	}
-	if *name == *splitting {
+	if s.step == pauseStep && *name == *splitting {
 		os.Exit(exitUnfinished)
 	}
 }
