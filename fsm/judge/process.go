@@ -71,6 +71,9 @@ func listProcesses(v *state.View, a *apiv1.Attempt) (all []*process) {
 	all = dropRelays(all)
 	for i, p := range all {
 		p.takeExitOfStep(!slices.ContainsFunc(all[i+1:], func(later *process) bool { return later.step == p.step }))
+		if hasEndedUnseen := p.record != nil && p.record.EndTime == nil && i == len(all)-1; hasEndedUnseen && a.TrainingEnd.GetStepId() == p.step.Id {
+			p.takeSteps(a.TrainingEnd)
+		}
 		p.followsFailure = p.followsFailure || slices.ContainsFunc(steps, func(s *apiv1.Step) bool {
 			return scripts.HasFailed(s) && s != p.step && endOf(s) <= p.from && (i == 0 || endOf(s) > all[i-1].until+readingPauseNs)
 		})
@@ -167,13 +170,7 @@ func dropRelays(all []*process) []*process {
 		if at < 0 {
 			return true
 		}
-		p := all[at]
-		// A driver may kill its workers when they are done.
-		isDriver := relay.from < p.from && relay.exit != nil && !relay.hasFailed() && !(relay.record.IsTask && relay.step.Id == state.BatchStep)
-		if isDriver && relay.reached.GetLoggedStep() > 0 && p.reached.GetLoggedStep() <= p.savedStep() && p.hasFailed() {
-			p.exit = nil
-		}
-		if p.reached == nil {
+		if p := all[at]; p.reached == nil {
 			p.first, p.reached = relay.first, relay.reached
 		}
 		return false
@@ -193,8 +190,9 @@ func (p *process) relays(other *process) bool {
 // takeExitOfStep completes a process's exit by that of its tasks. Those of an srun speak for its last training.
 func (p *process) takeExitOfStep(isLast bool) {
 	speaksForIt := p.record.GetIsTask() || isLast && p.step.Id != state.BatchStep
+	wasStoppedLater := p.until < endOf(p.step)-1e9 && !slices.ContainsFunc(p.step.Exits, scripts.IsOtherError) // As a server is.
 	switch {
-	case speaksForIt && scripts.HasFailed(p.step):
+	case speaksForIt && scripts.HasFailed(p.step) && !wasStoppedLater:
 		failed := func(x *apiv1.TaskExit) bool { return x.Code+x.Signal != 0 }
 		exits := keepFirst(p.step.Exits, func(x *apiv1.TaskExit) bool { return failed(x) && !x.EndedBySupervisor }, failed)
 		p.exit = append(exits, &apiv1.TaskExit{Code: 1})[0]

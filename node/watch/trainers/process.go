@@ -165,5 +165,8 @@ func isPipe(target string) bool {
 	return strings.HasPrefix(target, "pipe:") || strings.HasPrefix(target, "/dev/pts/")
 }
 
+// isPooled reports whether the process is a worker of Ray, which kills those that are done. Their statuses say nothing.
+func (p *process) isPooled() bool { return p.parent != nil && p.parent.Name == "raylet" }
+
 // isMusters reports whether the process is one of Muster's commands, which only pass on what others do.
 func (p *process) isMusters() bool { return p.Name == "srun" || p.Name == "muster" }

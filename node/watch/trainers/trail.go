@@ -76,11 +76,12 @@ func compareBools(a, b bool) int {
 	return 1
 }
 
-// describe returns nil if the trail proves nothing, or if its end is still to come and the controllers need not know of it.
-func (t *trail) describe() *apiv1.TrainingProcess {
+// describe returns nil if the trail proves nothing, or if its end is still to come and the controllers need not know of it. Of
+// a process that started before since, only an earlier agent has seen the first steps.
+func (t *trail) describe(since time.Time) *apiv1.TrainingProcess {
 	record := &apiv1.TrainingProcess{
 		Id: t.id, StepId: t.step, StartTime: timestamppb.New(t.began), LastSignTime: timestamppb.New(t.lastSign),
-		Directory: t.directory, FirstStep: t.stretch.First, FollowsError: t.followsError,
+		Directory: t.directory, FollowsError: t.followsError,
 	}
 	if x := t.stretch.Extent; t.directory == 0 {
 		record.Reached = &apiv1.TrainingEnd{Step: x.Step, TotalSteps: x.Total, LoggedStep: x.Logged, NanLines: uint32(x.NaNLines)}
@@ -94,10 +95,13 @@ func (t *trail) describe() *apiv1.TrainingProcess {
 	}
 	record.StepId, record.Pid, record.IsTask = owner.step, uint32(owner.PID), owner.parent == nil
 	record.StartTime = timestamppb.New(owner.start)
+	if owner.start.After(since) {
+		record.FirstStep = t.stretch.First
+	}
 	if owner.hasExited() {
 		record.EndTime = timestamppb.New(owner.end)
 	}
-	if s := owner.status; s != nil {
+	if s := owner.status; s != nil && !owner.isPooled() {
 		record.Exit = &apiv1.TaskExit{Code: uint32(max(0, s.ExitStatus())), Signal: uint32(max(0, s.Signal()))}
 	}
 	return record

@@ -23,6 +23,8 @@ const (
 	costFactor, slowPause = 50, 250 * time.Millisecond
 	// statusTimeout is how long a status is waited for after an exit. A parent may take its time.
 	statusTimeout = 200 * time.Millisecond
+	// startLag is how long after an attempt's first process its Watch may begin on a busy node.
+	startLag = 3 * time.Second
 	// maxRunning bounds the processes that are followed; the oldest are. maxExited bounds those that are remembered.
 	maxRunning, maxExited = 256, 256
 )
@@ -41,7 +43,8 @@ type Config struct {
 
 // Watch follows the processes of one attempt. It is safe for concurrent use.
 type Watch struct {
-	cfg Config
+	cfg   Config
+	began time.Time
 	// news has the next samples taken soon.
 	news chan struct{}
 	// sampling is full while a sample is taken, which blocks if a process hangs in exec. reporting keeps reports in their order.
@@ -67,7 +70,7 @@ type Watch struct {
 // New returns a Watch that has seen no process.
 func New(cfg Config) *Watch {
 	return &Watch{
-		cfg: cfg, news: make(chan struct{}, 1), sampling: make(chan struct{}, 1),
+		cfg: cfg, began: clustertime.Now(), news: make(chan struct{}, 1), sampling: make(chan struct{}, 1),
 		running: map[int]*process{}, open: map[string]*trail{}, sampledAt: clustertime.Now(),
 	}
 }
@@ -276,7 +279,7 @@ func (w *Watch) Report(ctx context.Context) {
 	var changed []*apiv1.TrainingProcess
 	w.mu.Lock()
 	for _, t := range w.trails {
-		if record := t.describe(); record != nil && !proto.Equal(record, t.reported) {
+		if record := t.describe(w.began.Add(-startLag)); record != nil && !proto.Equal(record, t.reported) {
 			t.reported, changed = record, append(changed, record)
 		}
 	}
