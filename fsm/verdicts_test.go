@@ -16,7 +16,7 @@ import (
 )
 
 // judgedRun plays a script whose trainings the leader judges. A process is written as "DIRECTORY FIRST-LAST[/TOTAL] END", and
-// saves at every tenth step. The directory "-" is one that Muster does not see.
+// saves at every tenth step. The directory "-" is one that Muster does not see. One with the steps "0-0" shows none.
 type judgedRun struct {
 	*scriptRun
 	usesSrun  bool
@@ -42,13 +42,15 @@ func (s *judgedRun) play(process string) {
 	s.ms += 10_000
 	s.processes++
 	p := &apiv1.TrainingProcess{Id: uint64(s.processes), Pid: s.processes, StepId: step.Id, StartTime: s.stamp(), FirstStep: first}
-	s.logSteps(first)
+	if last > 0 {
+		s.logSteps(first)
+		p.Reached = &apiv1.TrainingEnd{Step: last, LoggedStep: last, TotalSteps: total}
+	}
 	for saved := (first + 9) / 10 * 10; saved <= last && directory != "-"; saved += 10 {
 		s.save("/out/"+directory, saved)
 		p.Directory = checkpoint.HashDirectory("/out/" + directory + "/any")
 	}
 	s.ms += 10_000
-	p.Reached = &apiv1.TrainingEnd{Step: last, LoggedStep: last, TotalSteps: total}
 	p.LastSignTime, p.EndTime, p.Exit = s.stamp(), s.stamp(), processExits[end]
 	if s.tell(p); s.usesSrun {
 		s.exit(step, 0)
@@ -133,6 +135,9 @@ func TestAJobCompletesOnlyIfItsTrainingHasEndedWell(t *testing.T) {
 		"it then crashes while it loads":    {"a 1-20 killed: PENDING", "error: PENDING", "error: PENDING", "a 21-40 ok: COMPLETED"},
 		"a marker then skips it":            {"a 1-25 killed: PENDING", ": HELD"},
 		"a crash before any training":       {"error: PENDING", "error: HELD"},
+		"a probe that always fails":         {"- 0-0 crashed, a 1-40 ok: PENDING", "- 0-0 crashed: COMPLETED"},
+		"a probe that fails once":           {"- 0-0 crashed, a 1-40 ok: PENDING", ": COMPLETED"},
+		"killed before it shows a step":     {"- 0-0 killed: PENDING", "a 1-40 ok: COMPLETED"},
 		"a plot that always fails after it": {"a 1-40/40 ok, error: PENDING", "error: COMPLETED"},
 	})
 }
@@ -147,6 +152,11 @@ func TestNoSaveThatFollowsAnUnrepairedCrashIsUsed(t *testing.T) {
 		"it crashes before its first save": {
 			"a 1-3 crashed, b 1-20 ok: PENDING", "a 1-40 ok: PENDING" + stale, "b 1-20 ok: COMPLETED",
 		},
+		"it crashes before its first step": {
+			"- 0-0 crashed, b 1-20 ok: PENDING", "a 1-40 ok: PENDING" + stale, "b 1-20 ok: COMPLETED",
+		},
+		"the last stage crashes at its start": {"a 1-40/40 ok, - 0-0 crashed: PENDING", "b 1-20 ok: COMPLETED"},
+		"a probe fails, and then a node":      {"- 0-0 crashed, a 1-40 ok, node dies: PENDING", "b 1-20 ok: COMPLETED"},
 		"the next stage counts on": {
 			"a 1-25/40 crashed, b 21-30/60 ok: PENDING b/step-30", "a 21-40/40 ok, b 41-60/60 ok: COMPLETED b/step-30",
 		},
@@ -163,6 +173,7 @@ func TestATrialThatKeepsFailingIsGivenUp(t *testing.T) {
 	expectVerdicts(t, apiv1.Trainings_TRAININGS_INDEPENDENT, map[string][]string{
 		"it crashes once": {"a 1-25 crashed, b 1-20 ok: PENDING", "a 21-40 ok: COMPLETED"},
 		"it always does":  {"a 1-25 crashed, b 1-20 ok: PENDING", "a 21-25 crashed: PENDING", "a 21-25 crashed: COMPLETED"},
+		"at its start":    {"- 0-0 killed, b 1-20 ok: PENDING", "a 1-40 ok: COMPLETED"},
 		"it gets further": {"a 1-15 killed: PENDING", "a 11-25 killed: PENDING", "a 21-35 killed: PENDING", "a 31-40 ok: COMPLETED"},
 	})
 }

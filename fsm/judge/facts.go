@@ -56,8 +56,15 @@ func inquire(v *state.View, a *apiv1.Attempt, heeds func(apiv1.FindingKind) bool
 		}
 	}
 	q.endsInError = len(q.givenUp) == 0 && q.findsLateError()
-	q.hasSuccessor = q.findSuccessor() != 0 || (q.culprit != nil || q.endsInError || len(q.open) > 0) && scripts.HasHandedOver(v, a)
+	q.hasStray = len(q.givenUp) == 0 && len(q.strays) > 0 && (q.hasTrained || q.declaresSaves())
+	isFree := func(later *apiv1.Job) bool { return len(later.Spec.Dependencies) == 0 && q.isContinuedBy(later) }
+	q.hasSuccessor = q.findSuccessor() != 0 || (q.culprit != nil || q.endsInError || q.hasStray || len(q.open) > 0) &&
+		scripts.FindSuccessorSince(v, v.Job(a.JobId), a.StartTime.Seconds, isFree) != 0
 	return q
+}
+
+func (q *inquiry) declaresSaves() bool {
+	return len(q.v.Job(q.a.JobId).Spec.Checkpoint.GetDirectories()) > 0
 }
 
 func (q *inquiry) takeEnding(t training, bad *process) {
@@ -148,27 +155,14 @@ func (q *inquiry) hasError() bool {
 	return false
 }
 
-// wasKilled reports whether a task has died of a signal that nobody sends to stop a server.
-func wasKilled(s *apiv1.Step) bool {
-	return slices.ContainsFunc(s.Exits, func(x *apiv1.TaskExit) bool { return x.Signal != 0 && scripts.IsOtherError(x) && !x.EndedBySupervisor })
-}
-
-// findsLateError reports whether something has crashed that no training has followed. A stage that crashes before its first
-// step looks so, but so does a plot that fails.
+// findsLateError reports whether the output shows an error that no training has followed. Its process may have gone unseen.
 func (q *inquiry) findsLateError() bool {
 	script, lastStep := q.v.Step(q.a.JobId, q.a.Number, state.BatchStep), records.LastWorkStep(q.v, q.a.JobId, q.a.Number)
-	for s := range records.WithoutServices(q.v, q.v.AttemptSteps(q.a.JobId, q.a.Number)) {
-		explains := func(p *process) bool { return p.step == s || p.from >= endOf(s) }
-		if scripts.HasFailed(s) && wasKilled(s) && !slices.ContainsFunc(q.latest, explains) {
-			return true
-		}
-	}
 	e := cmp.Or(lastStep.GetFirstError(), script.GetFirstError())
 	if len(q.latest) == 0 {
-		declaresSaves := len(q.v.Job(q.a.JobId).Spec.Checkpoint.GetDirectories()) > 0
 		isAtStart := q.v.Now().Seconds-q.a.StartTime.Seconds < int64(q.v.Settings().ProgressAfterS)
-		isCrash := e.GetEndsOutput() || e != nil && scripts.HasFailed(lastStep)
-		return isCrash || e != nil && (!q.hasTrained && declaresSaves && isAtStart || scripts.IsShort(q.a.TrainingEnd))
+		isCrash := e.GetEndsOutput() || scripts.HasFailed(lastStep) && (e != nil || wasKilled(lastStep))
+		return isCrash || e != nil && (!q.hasTrained && q.declaresSaves() && isAtStart || scripts.IsShort(q.a.TrainingEnd))
 	}
 	last := q.latest[len(q.latest)-1]
 	hasOwnError := slices.ContainsFunc(q.latest, func(p *process) bool {
@@ -177,8 +171,7 @@ func (q *inquiry) findsLateError() bool {
 	if e == nil || hasOwnError {
 		return false
 	}
-	hasCrashedLater := lastStep != last.step && scripts.HasFailed(lastStep) && lastStep.FirstError != nil
-	return hasCrashedLater || !scripts.IsWhole(last.reached) || e.EndsOutput && last.exit != nil
+	return !scripts.IsWhole(last.reached) || e.EndsOutput && last.exit != nil
 }
 
 // findSuccessor returns the job that the script has submitted since its last failure; 0 if there is none.
@@ -191,5 +184,15 @@ func (q *inquiry) findSuccessor() uint32 {
 	} else {
 		return 0
 	}
-	return scripts.FindSuccessorSince(q.v, q.v.Job(q.a.JobId), failedAt/1e9-scripts.SubmitLeadS, func(*apiv1.Job) bool { return true })
+	return scripts.FindSuccessorSince(q.v, q.v.Job(q.a.JobId), failedAt/1e9-scripts.SubmitLeadS, q.isContinuedBy)
+}
+
+// isContinuedBy tells a successor from the next stage, which saves elsewhere, or is another job that waits for a success.
+func (q *inquiry) isContinuedBy(later *apiv1.Job) bool {
+	own, theirs := q.v.Job(q.a.JobId).Spec, later.Spec
+	if ownPlaces, places := own.Checkpoint.GetDirectories(), theirs.Checkpoint.GetDirectories(); len(ownPlaces) > 0 && len(places) > 0 {
+		return slices.ContainsFunc(places, func(place string) bool { return slices.Contains(ownPlaces, place) }) || own.ScriptBlob == theirs.ScriptBlob
+	}
+	needsSuccess := slices.ContainsFunc(theirs.Dependencies, func(d *apiv1.Dependency) bool { return d.Kind == apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_OK })
+	return !needsSuccess || own.ScriptBlob == theirs.ScriptBlob || own.Name == theirs.Name
 }

@@ -18,8 +18,9 @@ type training []*process
 // history is the trainings of a job, in the order in which they first ran.
 type history struct {
 	trainings []training
-	// latest are the processes of the attempt that is judged.
-	latest []*process
+	// latest are the processes of the attempt that is judged, and strays its stray crashes.
+	latest, strays []*process
+	earlierStrays  []*process
 }
 
 // readHistory goes back to the last time that a person has vouched for the job's state. An ending counts only if heeds says so.
@@ -38,7 +39,8 @@ func readHistory(v *state.View, latest *apiv1.Attempt, heeds func(apiv1.FindingK
 	for _, a := range slices.Backward(attempts) {
 		h.latest = listProcesses(v, a)
 		judgeEndings(v, a, h.latest, heeds)
-		h.latest = keep(h.latest, func(p *process) bool { return p.ending.isBad() || !p.isCopy(h.latest) })
+		h.earlierStrays, h.strays = append(h.earlierStrays, h.strays...), listStrays(v, a, h.latest)
+		h.latest = keep(h.latest, func(p *process) bool { return !p.isMirror(h.latest) && (p.ending.isBad() || !p.isCopy(h.latest)) })
 		for _, p := range h.latest {
 			h.add(v, p)
 		}
@@ -82,6 +84,13 @@ func (p *process) isCopy(all []*process) bool {
 	})
 }
 
+// isMirror reports whether a process has shown no steps, has saved only those of another beside it, and was stopped after that.
+func (p *process) isMirror(all []*process) bool {
+	return p.reached == nil && p.hasFailed() && slices.ContainsFunc(all, func(other *process) bool {
+		return other.reached != nil && other.overlaps(p) && other.until < p.until && !scripts.IsOtherError(p.exit) && p.savedStep() <= other.savedStep()
+	})
+}
+
 // add gives a process to the first training that passes one of the tests, in their order.
 func (h *history) add(v *state.View, p *process) {
 	isUntaken := func(t training) bool { return t.last().attempt != p.attempt }
@@ -100,7 +109,9 @@ func (h *history) add(v *state.View, p *process) {
 			return
 		}
 	}
-	h.trainings = append(h.trainings, training{p})
+	if !h.addAfterStray(v, p) {
+		h.trainings = append(h.trainings, training{p})
+	}
 }
 
 // mayBeRetried reports whether nothing tells if what followed a training's crash in its attempt was a retry or the next stage.

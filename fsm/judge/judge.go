@@ -53,12 +53,31 @@ func Attempt(v *state.View, a *apiv1.Attempt) *logv1.JudgeAttempt {
 		if r := findRule(would.facts, watches); r.action != complete && !acts(r.finding) {
 			c.Finding = &apiv1.Finding{Kind: r.finding, Message: would.describeEnd(r).Message}
 		}
-		if len(q.givenUp) > 0 {
-			message := fmt.Sprintf("the script exited with 0; %d of its trials kept failing, and were given up", len(q.givenUp))
-			c.Warning = &apiv1.AttemptWarning{Kind: apiv1.AttemptWarning_KIND_FAILED_STEP, Message: message}
+		if message := q.describeTolerated(); message != "" {
+			c.Warning = &apiv1.AttemptWarning{Kind: apiv1.AttemptWarning_KIND_FAILED_STEP, Message: "the script exited with 0, but " + message}
 		}
 	}
 	return c
+}
+
+// describeTolerated returns a failure in spite of which the job completes; empty if there is none.
+func (q *inquiry) describeTolerated() string {
+	if len(q.givenUp) > 0 {
+		first := q.givenUp[0].last()
+		return fmt.Sprintf("%d of its trials kept failing, and were given up; the first was %s, at training step %d", len(q.givenUp),
+			first.describe(), first.reached.GetLoggedStep())
+	}
+	if q.hasStray && !q.hasSuccessor {
+		return q.strays[0].describe() + " has crashed; if it was a training, its result is missing"
+	}
+	return ""
+}
+
+func (p *process) describe() string {
+	if p.step.Id != state.BatchStep {
+		return fmt.Sprintf("step %d.%d", p.step.JobId, p.step.Id)
+	}
+	return fmt.Sprintf("process %d", p.record.GetPid())
 }
 
 // Abstain takes the place of a verdict that could not be reached. A person must then say whether the job is complete.

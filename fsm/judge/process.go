@@ -58,7 +58,7 @@ func listProcesses(v *state.View, a *apiv1.Attempt) (all []*process) {
 	for _, r := range a.TrainingProcesses {
 		isOwnDirectory := func(c *apiv1.Checkpoint) bool { return !c.Excluded && checkpoint.HashDirectory(c.Path) == r.Directory }
 		step := v.Step(a.JobId, a.Number, r.StepId)
-		if step != nil && (r.Directory == 0 || slices.ContainsFunc(v.Ledger(a.JobId), isOwnDirectory)) {
+		if step != nil && !scripts.IsStray(r) && (r.Directory == 0 || slices.ContainsFunc(v.Ledger(a.JobId), isOwnDirectory)) {
 			all = addRecord(all, &process{attempt: a, step: step}, r)
 		}
 	}

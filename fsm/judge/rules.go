@@ -19,6 +19,8 @@ type facts struct {
 	hasFailedAtStart, hasCloseCall, hasLoadedNaN, wasSkipped bool
 	// endsInError is set if something has crashed that no process is known for, after the last training if hasTrained.
 	endsInError, hasTrained bool
+	// hasStray is set if a process or an srun has crashed that is not known to train.
+	hasStray bool
 	// hasSuccessor is set if the script has handed the run over to another job.
 	hasSuccessor bool
 	// lastRule is the rule that has ended the attempt before.
@@ -42,10 +44,13 @@ const (
 const (
 	doubtfulRetry = "doubtful-retry"
 	tornSave      = "torn-save"
-	lateError     = "late-error"
+	strayCrash    = "stray-crash"
 )
 
-const crashAtEnd = "the script exited with 0, but its output ends in an uncaught error, or an srun was killed"
+const (
+	crashAtEnd  = "the script exited with 0, but its output ends in an uncaught error, or an srun was killed"
+	crashBeside = "the script exited with 0, but one of its processes has crashed, which may have been a training at its start"
+)
 
 // rule is a row of the table.
 type rule struct {
@@ -70,7 +75,7 @@ var rules = []rule{
 	{"failed-at-start", func(f facts) bool { return f.hasFailedAtStart }, policy.FailedStep, fail,
 		"the script exited with 0 after an error, and has not gone on with an unfinished training"},
 	{"skipped", func(f facts) bool { return f.wasSkipped }, policy.LoadedBadSave, hold,
-		"its script has skipped a training that was unfinished or had to begin anew, perhaps for a file that marks it as done"},
+		"its script has skipped a training that was unfinished or had to begin anew; remove any file that marks it as done"},
 	{"stale", func(f facts) bool { return f.hasStaleSaves }, policy.FailedStep, fail,
 		"a later stage was trained before an earlier one had finished"},
 	{"doubtful-retry-again", func(f facts) bool { return f.mayBeRetried && f.lastRule == doubtfulRetry }, policy.FailedStep, hold,
@@ -79,7 +84,7 @@ var rules = []rule{
 	{tornSave, func(f facts) bool { return f.hasTornSave }, policy.FailedStep, fail, ""},
 	// With --auto-resume the user has declared that the job trains.
 	{"never-trained", func(f facts) bool { return f.endsInError && !f.hasTrained }, policy.FailedStep, fail, crashAtEnd},
-	{lateError, func(f facts) bool { return f.endsInError && f.lastRule != lateError }, policy.FailedStep, fail, crashAtEnd},
+	{strayCrash, func(f facts) bool { return (f.endsInError || f.hasStray) && f.lastRule != strayCrash }, policy.FailedStep, fail, crashBeside},
 	{"", func(facts) bool { return true }, 0, complete, ""},
 }
 

@@ -23,7 +23,7 @@ type listener struct {
 	beats []*nodev1.HeartbeatRequest
 }
 
-func (l *listener) Heartbeat(_ uint32, beat *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
+func (l *listener) Heartbeat(_ uint32, _ int, beat *nodev1.HeartbeatRequest) (*apiv1.Notice, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.beats = append(l.beats, beat)

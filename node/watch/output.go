@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/hook"
@@ -204,6 +205,11 @@ func (w *Watcher) startFollower(ctx context.Context, name string, order *nodev1.
 			if watch := w.trainers.find(name); watch != nil {
 				watch.NoteSteps(steps)
 				watch.Report(ctx)
+			}
+		}
+		cfg.Raised = func(since time.Time) {
+			if watch := w.trainers.find(name); watch != nil {
+				watch.NoteError(since)
 			}
 		}
 	}

@@ -54,8 +54,9 @@ func (w *Watcher) watchTrainers(ctx context.Context, order *nodev1.DesiredAttemp
 		return running.Watch
 	}
 	watch := trainers.New(trainers.Config{
-		Nodes:     max(1, environ.CountNodes(order.GetNodeList())),
-		Processes: func() map[uint32][]int { return usage.ListProcesses(w.cfg.Steps(order.GetJob().GetId(), nil)) },
+		Nodes:      max(1, environ.CountNodes(order.GetNodeList())),
+		RunsScript: order.GetNodeIndex() == 0,
+		Processes:  func() map[uint32][]int { return usage.ListProcesses(w.cfg.Steps(order.GetJob().GetId(), nil)) },
 		ReadOutput: func(ctx context.Context) {
 			if follower := w.findFollower(name); follower != nil {
 				follower.Read(ctx)

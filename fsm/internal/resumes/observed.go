@@ -67,7 +67,7 @@ func runsOtherTraining(v *state.View, a *apiv1.Attempt) bool {
 			return true
 		}
 	}
-	return false
+	return records.LastStartedBefore(v, a).GetVerdict().GetSharesStep()
 }
 
 // CompareSaved compares a new save with the step that Muster named, for a program whose output is not read. It returns

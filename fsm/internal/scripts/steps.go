@@ -32,6 +32,11 @@ func IsOtherError(x *apiv1.TaskExit) bool {
 	return x.Code+x.Signal > 0 && !isStop
 }
 
+// IsStray reports whether a record is of a process that has crashed without a step or a save.
+func IsStray(r *apiv1.TrainingProcess) bool {
+	return r.Reached == nil && r.Directory == 0 && r.Exit != nil
+}
+
 // HasDroppedTrial reports whether a step of an attempt was killed for diverging.
 func HasDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
 	for step := range records.WithoutServices(v, v.AttemptSteps(a.JobId, a.Number)) {

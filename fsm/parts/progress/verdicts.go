@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/permit"
+	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/internal/txn"
 	"github.com/muster-hpc/muster/fsm/ledger"
 	"github.com/muster-hpc/muster/fsm/parts/outcome"
@@ -35,7 +36,9 @@ func (m *Manager) takeTrainingProcess(a *apiv1.Attempt, node uint32, p *apiv1.Tr
 	p.Node = node // The entry was decoded a moment ago: its messages belong to nobody else.
 	all := slices.Clone(a.TrainingProcesses)
 	hasFailed := func(p *apiv1.TrainingProcess) bool { return p.Exit.GetCode()+p.Exit.GetSignal() != 0 }
-	peers := slices.DeleteFunc(slices.Clone(all), func(other *apiv1.TrainingProcess) bool { return other.StepId != p.StepId || other.Node == node })
+	peers := slices.DeleteFunc(slices.Clone(all), func(other *apiv1.TrainingProcess) bool {
+		return other.StepId != p.StepId || other.Node == node || scripts.IsStray(other)
+	})
 	isFirstFailure := hasFailed(p) && !slices.ContainsFunc(peers, hasFailed)
 	switch at := slices.IndexFunc(all, func(old *apiv1.TrainingProcess) bool { return old.Node == node && old.Id == p.Id }); {
 	case at >= 0:

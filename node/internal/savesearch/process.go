@@ -108,7 +108,7 @@ func readProcess(pid int, p process, host []*mountinfo.Info, inherited []string)
 	_, err = fmt.Sscanf(readText(proc+"io"), "rchar: %d\nwchar: %d", &read, &p.written) // Without it, open files still tell.
 	p.isUncounted = err != nil || client.MatchString(filepath.Base(program))
 	p.writing = nil
-	for _, path := range listWrittenFiles(proc + "fd/") {
+	for _, path := range ListWrittenFiles(pid) {
 		if path = toHost(path, p.mounts, host); path != "" {
 			p.writing = append(p.writing, path)
 		}
@@ -174,7 +174,9 @@ func findHints(cwd string, variables, inherited []string) (paths []string) {
 	return paths
 }
 
-func listWrittenFiles(descriptors string) (paths []string) {
+// ListWrittenFiles returns the files that a process has open for writing, by the paths that it sees.
+func ListWrittenFiles(pid int) (paths []string) {
+	descriptors := fmt.Sprintf("/proc/%d/fd/", pid)
 	dir, err := os.Open(descriptors)
 	if err != nil {
 		return nil

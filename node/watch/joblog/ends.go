@@ -17,6 +17,9 @@ func (r *reporter) reportSteps(sources []*file, hasHeartbeats bool) {
 	var all []trainers.Steps
 	now := clustertime.Now()
 	for i, f := range slices.Backward(sources) { // A standard output takes the steps of the scanner that it shares.
+		if f.errorTime.After(r.steppedAt) && r.cfg.Raised != nil {
+			r.cfg.Raised(cmp.Or(f.lastReadAt, r.steppedAt))
+		}
 		stretches := f.scanner.TakeStretches()
 		if i == 0 && hasHeartbeats && len(stretches) == 0 {
 			stretches = []trainlog.Stretch{{}}

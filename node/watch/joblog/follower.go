@@ -68,6 +68,8 @@ type Config struct {
 	TellsEveryEnd bool
 	// Stepped gets the steps of each round that has any, before Failed does. If it is set, a failure names its job step.
 	Stepped func([]trainers.Steps)
+	// Raised says that a round has shown an uncaught error, which was written at some time or later.
+	Raised func(since time.Time)
 	// Warn is called at most once for each kind.
 	Warn func(context.Context, *apiv1.AttemptWarning)
 }

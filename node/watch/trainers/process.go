@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/node/run"
 	"github.com/muster-hpc/muster/ops/host/exits"
 	"github.com/muster-hpc/muster/ops/host/procstat"
+	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 const (
@@ -31,6 +32,8 @@ type reading struct {
 	writtenByMain uint64
 	input         string
 	outputs       []string
+	// places are read only if it may be saving.
+	places []string
 }
 
 // write is what a process has written between two samples.
@@ -53,6 +56,8 @@ type process struct {
 	hasSaved bool
 	// isEndRead is set once the output has been read after its exit.
 	isEndRead bool
+	// mayHaveRaised is set if it ran when an uncaught error was printed, and isStray once it is reported as a stray crash.
+	mayHaveRaised, isStray bool
 }
 
 // read returns false if a process has exited. before is its last reading, if it has one.
@@ -68,6 +73,9 @@ func read(pid int, before reading) (reading, bool) {
 	}
 	if r.written > before.written || r.Name != before.Name {
 		r.input, r.outputs = procowner.Readlink(pid, "fd/0"), []string{procowner.Readlink(pid, "fd/1"), procowner.Readlink(pid, "fd/2")}
+	}
+	if r.written-before.written >= chatterBytes || r.Name != before.Name {
+		r.places = readPlaces(pid, before.places)
 	}
 	return r, true
 }
@@ -134,6 +142,14 @@ func (p *process) bytesBetween(from, to time.Time) (bytes uint64) {
 
 // hasFailed reports whether the process is known to have ended with an error or by a signal.
 func (p *process) hasFailed() bool { return p.status != nil && *p.status != 0 }
+
+// describeExit returns nil if the status is unknown, or says nothing.
+func (p *process) describeExit() *apiv1.TaskExit {
+	if p.status == nil || p.isPooled() {
+		return nil
+	}
+	return &apiv1.TaskExit{Code: uint32(max(0, p.status.ExitStatus())), Signal: uint32(max(0, p.status.Signal()))}
+}
 
 // hasCrashed is hasFailed without the ways in which a script or its supervisor gets rid of a process.
 func (p *process) hasCrashed() bool {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/node/watch/trainlog"
 	"github.com/muster-hpc/muster/ops/host/clustertime"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -155,14 +154,15 @@ func (w *Watch) NoteSave(save *apiv1.Checkpoint) {
 		if len(writers) == 0 { // It was written elsewhere.
 			return
 		}
-		t = w.beginTrail(source, &trail{candidates: writers, began: first, directory: checkpoint.HashDirectory(save.Path)})
+		t = w.beginTrail(source, &trail{candidates: writers, began: first, save: save.Path})
 	}
 	// A process that has exited has taken its last count with it.
 	t.narrow(append(writers, keep(alive, func(p *process) bool { return p.hasExited() && p.end.Sub(last) < longestPause })...))
 	if t.signs == 0 || t.findOwner().hasExited() { // A running process is reported only once.
 		t.lastSign = last
 	}
-	if t.signs++; len(t.candidates) == 1 {
-		t.candidates[0].hasSaved = true
+	t.signs++
+	if likely := preferUsers(t.candidates, source); len(likely) == 1 {
+		likely[0].hasSaved = true
 	}
 }

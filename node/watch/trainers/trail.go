@@ -1,11 +1,13 @@
 package trainers
 
 import (
+	"path"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/watch/trainlog"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -20,8 +22,8 @@ type trail struct {
 	signs      int
 	// began is the earliest time of its first sign, and lastSign that of its last.
 	began, lastSign time.Time
-	// directory is 0 for a trail of steps, and stretch is empty for one of saves.
-	directory    uint64
+	// save is the path of one of its saves. It is empty for a trail of steps, and stretch is for one of saves.
+	save         string
 	stretch      trainlog.Stretch
 	followsError bool
 	// isOver is set when its step has ended.
@@ -39,19 +41,23 @@ func (t *trail) narrow(writers []*process) {
 
 // findOwner returns the process that has left the trail; nil if there is no candidate.
 func (t *trail) findOwner() *process {
+	if likely := t.listLikely(); len(likely) > 0 {
+		// The signs have stopped with the first exit, so a monitor that has gone on did not leave them.
+		return slices.MinFunc(likely, compareEnds)
+	}
+	return nil
+}
+
+func (t *trail) listLikely() []*process {
 	likely := t.candidates
-	if savers := keep(likely, func(p *process) bool { return p.hasSaved }); len(savers) > 0 && t.directory == 0 {
+	if savers := keep(likely, func(p *process) bool { return p.hasSaved }); len(savers) > 0 && t.save == "" {
 		likely = savers
 	}
 	// A data loader's workers write whenever their parent does.
 	likely = keep(likely, func(p *process) bool {
 		return !slices.ContainsFunc(likely, func(other *process) bool { return other.isAncestorOf(p) })
 	})
-	if len(likely) == 0 {
-		return nil
-	}
-	// The signs have stopped with the first exit, so a monitor that has gone on did not leave them.
-	return slices.MinFunc(likely, compareEnds)
+	return preferUsers(likely, path.Dir(t.save))
 }
 
 // compareEnds puts a failure first among processes that have ended together.
@@ -81,10 +87,12 @@ func compareBools(a, b bool) int {
 func (t *trail) describe(since time.Time) *apiv1.TrainingProcess {
 	record := &apiv1.TrainingProcess{
 		Id: t.id, StepId: t.step, StartTime: timestamppb.New(t.began), LastSignTime: timestamppb.New(t.lastSign),
-		Directory: t.directory, FollowsError: t.followsError,
+		FollowsError: t.followsError,
 	}
-	if x := t.stretch.Extent; t.directory == 0 {
+	if x := t.stretch.Extent; t.save == "" {
 		record.Reached = &apiv1.TrainingEnd{Step: x.Step, TotalSteps: x.Total, LoggedStep: x.Logged, NanLines: uint32(x.NaNLines)}
+	} else {
+		record.Directory = checkpoint.HashDirectory(t.save)
 	}
 	owner := t.findOwner()
 	if !t.isDue(owner) {
@@ -101,16 +109,14 @@ func (t *trail) describe(since time.Time) *apiv1.TrainingProcess {
 	if owner.hasExited() {
 		record.EndTime = timestamppb.New(owner.end)
 	}
-	if s := owner.status; s != nil && !owner.isPooled() {
-		record.Exit = &apiv1.TaskExit{Code: uint32(max(0, s.ExitStatus())), Signal: uint32(max(0, s.Signal()))}
-	}
+	record.Exit = owner.describeExit()
 	return record
 }
 
 // isDue takes the trail's owner, which may be nil.
 func (t *trail) isDue(owner *process) bool {
 	switch {
-	case t.directory != 0 || t.reported != nil:
+	case t.save != "" || t.reported != nil:
 		return true
 	case t.step != environ.BatchStep && owner == nil: // The exits of its tasks still count.
 		return t.isOver

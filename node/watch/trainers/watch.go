@@ -33,6 +33,8 @@ const (
 type Config struct {
 	// Nodes is the number of the attempt's nodes; at least 1.
 	Nodes uint64
+	// RunsScript is set on the attempt's first node, which alone reports stray crashes. Those of a wide step would be thousands.
+	RunsScript bool
 	// Processes returns the process ids of each running step on this node. It may block.
 	Processes func() map[uint32][]int
 	// ReadOutput has the output read, and with that NoteSteps called. It may block for a while.
@@ -64,6 +66,7 @@ type Watch struct {
 	trails   []*trail
 	open     map[string]*trail
 	lastID   uint64
+	strays   uint64
 	isClosed bool
 }
 
@@ -282,6 +285,9 @@ func (w *Watch) Report(ctx context.Context) {
 		if record := t.describe(w.began.Add(-startLag)); record != nil && !proto.Equal(record, t.reported) {
 			t.reported, changed = record, append(changed, record)
 		}
+	}
+	if w.cfg.RunsScript {
+		changed = append(changed, w.takeStrays()...)
 	}
 	w.mu.Unlock()
 	for _, record := range changed {

@@ -104,7 +104,7 @@ func observe(t *testing.T, script string) map[string]string {
 		t.Fatal(err)
 	}
 	s.watch = New(Config{
-		Nodes: 1, ReadOutput: s.readOutput,
+		Nodes: 1, RunsScript: true, ReadOutput: s.readOutput,
 		Processes: func() map[uint32][]int {
 			return map[uint32][]int{environ.BatchStep: listDescendants(shell.Process.Pid)}
 		},
@@ -144,7 +144,7 @@ func observe(t *testing.T, script string) map[string]string {
 	return ends
 }
 
-func TestOnlyTheProcessesThatTrainAreReported(t *testing.T) {
+func TestOnlyTheProcessesThatTrainOrCrashAreReported(t *testing.T) {
 	if exits.Source() == "" {
 		t.Skip("this kernel hides exit statuses here")
 	}
@@ -155,6 +155,9 @@ func TestOnlyTheProcessesThatTrainAreReported(t *testing.T) {
 		`$train a 25 1; $train b 30 0`:                        {"a": "1:0", "b": "0:0"},
 		monitor + `$train a 30 0; sleep 0.1; kill $!`:         {"a": "0:0"},
 		`$train a 25 kill >/dev/null & $train b 60 0; wait`:   {"a": "0:9", "b": "0:0"},
+		`$train a 9 kill >/dev/null; $train b 30 0`:           {"a": "0:9", "b": "0:0"},
+		`$train a 9 kill & $train b 40 0; wait`:               {"a": "0:9", "b": "0:0"},
+		`$train a 20 0 & $train b 29 1; wait`:                 {"a": "0:0", "b": "1:0"},
 		`seq -f 'step %g/40 loss 2' 30; sleep 0.5; false`:     {},
 		`sh -c 'sleep 0.3; exit 1'; $train a 30 0; sleep 0.1`: {"a": "0:0"},
 	} {

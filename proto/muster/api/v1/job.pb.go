@@ -7985,7 +7985,7 @@ type TrainingProcess struct {
 	IsTask bool `protobuf:"varint,9,opt,name=is_task,json=isTask,proto3" json:"is_task,omitempty"`
 	// The first global step that it has reported; 0 if none is known.
 	FirstStep uint64 `protobuf:"varint,10,opt,name=first_step,json=firstStep,proto3" json:"first_step,omitempty"`
-	// How far its steps have come; unset if it has reported none.
+	// How far its steps have come; unset if it has reported none. Without a directory either, it has only crashed.
 	Reached *TrainingEnd `protobuf:"bytes,11,opt,name=reached,proto3" json:"reached,omitempty"`
 	// Hash of the directory in which it has saved; 0 if this record is about its steps.
 	Directory uint64 `protobuf:"fixed64,12,opt,name=directory,proto3" json:"directory,omitempty"`
