@@ -176,15 +176,17 @@ func (q *inquiry) findsLateError() bool {
 
 // findSuccessor returns the job that the script has submitted since its last failure; 0 if there is none.
 func (q *inquiry) findSuccessor() uint32 {
-	var failedAt int64
+	var startedAt, failedAt int64
 	if q.culprit != nil && q.culprit.hasFailed() {
-		failedAt = q.culprit.until
+		startedAt, failedAt = q.culprit.from, q.culprit.until
 	} else if failed := diagnosis.FailedStep(q.v, q.a); scripts.HasFailed(failed) {
 		failedAt = records.Nanos(failed.EndTime)
 	} else {
 		return 0
 	}
-	return scripts.FindSuccessorSince(q.v, q.v.Job(q.a.JobId), failedAt/1e9-scripts.SubmitLeadS, q.isContinuedBy)
+	return scripts.FindSuccessorSince(q.v, q.v.Job(q.a.JobId), failedAt/1e9-scripts.SubmitLeadS, func(later *apiv1.Job) bool {
+		return records.Nanos(later.Status.SubmitTime) >= startedAt && q.isContinuedBy(later)
+	})
 }
 
 // isContinuedBy tells a successor from the next stage, which saves elsewhere, or is another job that waits for a success.

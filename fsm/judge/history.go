@@ -40,7 +40,9 @@ func readHistory(v *state.View, latest *apiv1.Attempt, heeds func(apiv1.FindingK
 		h.latest = listProcesses(v, a)
 		judgeEndings(v, a, h.latest, heeds)
 		h.earlierStrays, h.strays = append(h.earlierStrays, h.strays...), listStrays(v, a, h.latest)
-		h.latest = keep(h.latest, func(p *process) bool { return !p.isMirror(h.latest) && (p.ending.isBad() || !p.isCopy(h.latest)) })
+		h.latest = keep(h.latest, func(p *process) bool {
+			return !p.isMirror(h.latest) && (p.ending.isBad() || !p.isCopy(h.latest) || h.takesUpAlone(p))
+		})
 		for _, p := range h.latest {
 			h.add(v, p)
 		}
@@ -82,6 +84,11 @@ func (p *process) isCopy(all []*process) bool {
 		isBeside := other.reached != nil && slices.Contains(other.directories, checkpoint.HashDirectory(last.Path))
 		return other.precedes(p) && (!hasState || hasSameStep || isBeside && p.isGuessed())
 	})
+}
+
+// takesUpAlone reports whether a process is the only one of its attempt that saves where a known training has.
+func (h *history) takesUpAlone(p *process) bool {
+	return slices.ContainsFunc(h.trainings, func(t training) bool { return t.savesWith(p) && len(keep(h.latest, t.savesWith)) == 1 })
 }
 
 // isMirror reports whether a process has shown no steps, has saved only those of another beside it, and was stopped after that.

@@ -216,7 +216,8 @@ func findChanges(reworded, original outcome) []string {
 // findDifferences says how a run that Muster only observes differs from one with --requeue.
 func findDifferences(observed, plain outcome) []string {
 	differences := without(observed.harms, plain.harms)
-	if observed.record != plain.record || observed.hasFinished != plain.hasFinished {
+	// Trainings that overlap write their lines in any order.
+	if !slices.Equal(slices.Sorted(strings.Lines(observed.record)), slices.Sorted(strings.Lines(plain.record))) || observed.hasFinished != plain.hasFinished {
 		differences = append(differences, "its record or its end differs")
 	}
 	for _, trace := range without(observed.traces, plain.traces) {

@@ -35,7 +35,11 @@ func (s *script) chooseProtocol() {
 	if !s.isSimple() || s.has("uploader") {
 		return
 	}
-	switch s.pick("", "loads the named save", "local checkpoints", "ignores its saves") {
+	kinds := []string{"", "loads the named save", "local checkpoints", "ignores its saves"}
+	if s.has("the trainer restarts alone") { // sbatch refuses local checkpoints then.
+		kinds[2] = ""
+	}
+	switch s.pick(kinds...) {
 	case "loads the named save":
 		s.flags = append(s.flags, "--load-named")
 	case "local checkpoints":
@@ -74,6 +78,10 @@ func (s *script) chooseFault() {
 		s.fault.step += 10 - s.fault.step%10
 	case "crash-at-exit":
 		s.fault.step = 40
+	case "nan":
+		if s.has("sweep") && s.has("no srun") && s.has("no directory") { // Muster can neither move its saves nor kill it alone.
+			s.declare(nansOnlyWarn)
+		}
 	case "roll-back", "inherited-nan":
 		s.fault.step = 20 + s.fault.step%10
 	case "drain":

@@ -33,6 +33,8 @@ func describeIntent(v *state.View, a *apiv1.Attempt, c *diagnosis.Case) {
 	if c.IsOneOfMany && scripts.HasDroppedTrial(v, a) { // That save concerns only the trial, and holds no job.
 		c.HasLoadedBadSave = false
 	}
+	// Muster has killed such a trial itself, so the script's exit says nothing more.
+	c.RepeatsFailedTrial = a.Verdict.GetHasGivenUp() && a.BadOutput == nil && scripts.HasDroppedTrial(v, a)
 	if before.GetFailure() != records.ClassUserCode || before.FirstError.GetFingerprint() != c.Error.GetFingerprint() {
 		return
 	}

@@ -1,6 +1,7 @@
 package savesearch
 
 import (
+	"cmp"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -28,7 +29,7 @@ func (w *Watch) Attest(f checkpoint.Found, scan []checkpoint.Found, declared []s
 	hasWrittenEnough := covers(w.withoutChatter(around), w.share(f))
 	isSampled := !from.Before(w.spans[0].from) && around.to.After(f.Last)
 	hasSeenAll := w.nodes == 1 && !around.isBlind && isSampled
-	named := w.roleOfDirectory(f.Path, declared)
+	named := cmp.Or(w.roleOfDirectory(filepath.Dir(f.Path), declared), w.roleOfRun(f, scan, declared))
 	switch {
 	case w.wasOpenSince(f.Path, from.Add(-2*clockSlack)):
 		return apiv1.WriteEvidence_WRITE_EVIDENCE_SEEN
@@ -48,12 +49,38 @@ func (w *Watch) namesSibling(f checkpoint.Found, scan []checkpoint.Found, declar
 	parent, isChecked := filepath.Dir(filepath.Dir(f.Path)), map[string]bool{}
 	for _, other := range scan {
 		dir := filepath.Dir(other.Path)
-		if !isChecked[dir] && filepath.Dir(dir) == parent && w.roleOfDirectory(other.Path, declared) != 0 {
-			return true
+		for ; !isChecked[dir] && isWithin(dir, parent); dir = filepath.Dir(dir) {
+			if isChecked[dir] = true; filepath.Dir(dir) == parent && w.roleOfDirectory(dir, declared) != 0 {
+				return true
+			}
 		}
-		isChecked[dir] = true
 	}
 	return false
+}
+
+// roleOfRun is for a program that makes a directory for each start below the one that it is told. Two jobs may be told the same,
+// so that counts only while no other directory there gets saves.
+func (w *Watch) roleOfRun(f checkpoint.Found, scan []checkpoint.Found, declared []string) role {
+	own := filepath.Dir(f.Path)
+	hasSave := func(dir string, isAtTime func(time.Time) bool) bool {
+		return slices.ContainsFunc(scan, func(c checkpoint.Found) bool { return filepath.Dir(c.Path) == dir && isAtTime(c.Last) })
+	}
+	for below := own; below != filepath.Dir(below) && !checkpoint.Holds(below, declared); below = filepath.Dir(below) {
+		if w.roleOfDirectory(filepath.Dir(below), declared) == 0 {
+			continue
+		}
+		isInterleaved := func(other checkpoint.Found) bool {
+			dir := filepath.Dir(other.Path)
+			if dir == own || !isWithin(dir, filepath.Dir(below)) || other.Last.Before(w.began) {
+				return false
+			}
+			return hasSave(own, other.Last.After) && hasSave(own, other.Last.Before) || hasSave(dir, f.Last.After) && hasSave(dir, f.Last.Before)
+		}
+		if !slices.ContainsFunc(scan, isInterleaved) {
+			return label
+		}
+	}
+	return 0
 }
 
 // compareBytes holds what the job wrote at the moment of a save against all saves of that moment.
@@ -108,10 +135,9 @@ func (w *Watch) timeOfWriting(f checkpoint.Found) (from, to time.Time) {
 	return from, f.Last.Add(timeResolution)
 }
 
-// roleOfDirectory returns what a checkpoint's own directory is to the job's processes; 0 if they do not name it, or only read it. A
+// roleOfDirectory returns what a directory with checkpoints is to the job's processes; 0 if they do not name it, or only read it. A
 // declared directory tells no jobs apart.
-func (w *Watch) roleOfDirectory(path string, declared []string) (named role) {
-	dir := filepath.Dir(path)
+func (w *Watch) roleOfDirectory(dir string, declared []string) (named role) {
 	for _, own := range []string{dir, strings.TrimSuffix(dir, "/checkpoints")} {
 		if checkpoint.Holds(own, declared) {
 			continue

@@ -1,6 +1,7 @@
 package savesearch
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -60,6 +61,25 @@ func TestASaveIsHeldAgainstWhatTheJobWrote(t *testing.T) {
 				t.Errorf("the evidence is %s, want %s", got, c.want)
 			}
 		})
+	}
+}
+
+func TestADirectoryForEachStartIsTheJobsUnlessAnotherSavesBesideIt(t *testing.T) {
+	for saves, want := range map[string]string{
+		"deep/v1": "SEEN", "deep/v0 deep/v0 deep/v1": "SEEN", "wide/v0 deep/v1 wide/v0 deep/v1": "SEEN",
+		"deep/v1 deep/v0 deep/v1": "UNSPECIFIED", "deep/v0 wide/v1": "UNSPECIFIED",
+	} {
+		w := NewWatch(1)
+		var scan []checkpoint.Found
+		for i, dir := range strings.Fields(saves) {
+			at := w.began.Add(time.Duration(i+1) * time.Minute)
+			scan = append(scan, checkpoint.Found{Path: fmt.Sprintf("/w/runs/%s/step%d.pt", dir, i), Bytes: 1 << 20, First: at, Last: at})
+		}
+		trainer := process{names: findNames("/w", []string{"--name", "deep"}, nil), isUncounted: true}
+		w.record(w.began.Add(time.Hour), map[int]process{1: trainer}, false)
+		if got := w.Attest(scan[len(scan)-1], scan, []string{"/w/runs"}).String(); got != "WRITE_EVIDENCE_"+want {
+			t.Errorf("the evidence for the last of %q is %s, want %s", saves, got, want)
+		}
 	}
 }
 

@@ -79,6 +79,9 @@ func (w *Watch) extendTrail(s Steps, writers []*process) {
 	source := fmt.Sprint(s.Step, s.Path)
 	t := w.open[source]
 	if t == nil || t.isEndedBy(s, writers) {
+		if t != nil && t.isFragment() {
+			w.trails = slices.DeleteFunc(w.trails, func(old *trail) bool { return old == t })
+		}
 		if t != nil { // Those that have left the old trail have left none since.
 			writers = keep(writers, func(p *process) bool { return !p.hasExited() || !slices.Contains(t.candidates, p) })
 		}
@@ -112,6 +115,11 @@ func (t *trail) isEndedBy(s Steps, writers []*process) bool {
 	}
 	isNewer := func(p *process) bool { return !p.start.Before(owner.end) }
 	return owner.end.Before(s.Since) && slices.ContainsFunc(writers, isNewer)
+}
+
+// isFragment reports whether an ended trail is only one of the many that two processes leave in a log that they share.
+func (t *trail) isFragment() bool {
+	return t.signs == 1 && t.stretch.HasFallen && t.reported == nil && !slices.ContainsFunc(t.candidates, (*process).hasExited)
 }
 
 func (w *Watch) beginTrail(source string, t *trail) *trail {
@@ -149,15 +157,19 @@ func (w *Watch) NoteSave(save *apiv1.Checkpoint) {
 			writers = keep(alive, func(p *process) bool { return p.bytesBetween(first.Add(-slack), last.Add(slack)) >= needed })
 		}
 	}
+	// A process that has exited has taken its last count with it.
+	uncounted := keep(alive, func(p *process) bool {
+		return p.hasExited() && p.end.Sub(last) < longestPause && !slices.Contains(writers, p)
+	})
 	t := w.open[source]
 	if t == nil || !slices.ContainsFunc(t.candidates, wasAlive) {
 		if len(writers) == 0 { // It was written elsewhere.
 			return
 		}
-		t = w.beginTrail(source, &trail{candidates: writers, began: first, save: save.Path})
+		likelier := keep(uncounted, func(p *process) bool { return preferUsers(append(writers, p), source)[0] == p })
+		t = w.beginTrail(source, &trail{candidates: append(likelier, writers...), began: first, save: save.Path})
 	}
-	// A process that has exited has taken its last count with it.
-	t.narrow(append(writers, keep(alive, func(p *process) bool { return p.hasExited() && p.end.Sub(last) < longestPause })...))
+	t.narrow(append(uncounted, writers...))
 	if t.signs == 0 || t.findOwner().hasExited() { // A running process is reported only once.
 		t.lastSign = last
 	}

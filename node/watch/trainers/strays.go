@@ -27,7 +27,10 @@ func (w *Watch) NoteError(since time.Time) {
 func (w *Watch) takeStrays() (records []*apiv1.TrainingProcess) {
 	for _, p := range w.all {
 		// An exit code alone is how commands such as grep answer.
-		if p.isStray || !p.hasCrashed() || !p.status.Signaled() && !p.mayHaveRaised || p.isMusters() || w.isExplained(p) {
+		if p.isStray || !p.hasCrashed() || !p.status.Signaled() && !p.mayHaveRaised {
+			continue
+		}
+		if isTask := p.parent == nil; isTask || p.isMusters() || w.isExplained(p) { // A step reports its tasks.
 			continue
 		}
 		p.isStray, w.strays = true, w.strays+1

@@ -15,8 +15,16 @@ type safetyBug struct {
 
 var safetyBugs = map[string]safetyBug{
 	"a notice is overlooked": {
-		replacement{"fsm/internal/trainings/interruption.go", "return ByNotice", "if BUG { return NoCue }; OLD"},
+		replacement{"fsm/internal/trainings/released/interruption.go", "return ByNotice", "if BUG { return NoCue }; OLD"},
 		"fsm", "TestATrainingThatObeysANoticeIsRequeuedAndOneThatStopsEarlyCompletes",
+	},
+	"a hidden exit status is overlooked": {
+		replacement{"fsm/judge/ending.go", "f.wasEnded || f.hasFailed", "f.wasEnded || f.hasFailed && !BUG"},
+		"fsm", "TestAJobCompletesOnlyIfItsTrainingHasEndedWell",
+	},
+	"a stage builds on one that crashed at its start": {
+		replacement{"fsm/judge/strays.go", "at >= 0 && h.hasShownAll(v, training{stray}, p)", "OLD && !BUG"},
+		"fsm", "TestNoSaveThatFollowsAnUnrepairedCrashIsUsed",
 	},
 	"a diverged save is inherited": {
 		replacement{"fsm/ledger/inherit.go", "HasDiverged(e) && !acceptsNaN", "OLD && !BUG"},

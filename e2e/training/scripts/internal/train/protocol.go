@@ -27,12 +27,24 @@ func watchNotices(stop chan<- os.Signal) {
 // loadOffered returns the state that Muster names, if the program takes it.
 func loadOffered() (s state, isFound bool) {
 	if path := os.Getenv("MUSTER_LOCAL_CHECKPOINT_PATH"); *savesLocally && path != "" {
-		return load(filepath.Join(path, "part"))
+		s, isFound = load(filepath.Join(path, "part"))
+		// Without --checkpoint-dir, Muster cannot compare it with the program's other saves.
+		if own, _ := loadNewestIfUndeclared(); own.step > s.step {
+			return own, true
+		}
+		return s, isFound
 	}
 	if path := os.Getenv("MUSTER_CHECKPOINT_PATH"); *loadsNamed && path != "" {
 		return load(path)
 	}
 	return state{}, false
+}
+
+func loadNewestIfUndeclared() (s state, isFound bool) {
+	if os.Getenv("MUSTER_CHECKPOINT_PATH") != "" {
+		return state{}, false
+	}
+	return loadNewest(*name)
 }
 
 func saveLocally(s state) {
