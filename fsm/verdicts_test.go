@@ -285,3 +285,43 @@ func TestEachSrunOfAJudgedJobGetsItsOwnCheckpoint(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAJobThatContinuesTheRunTakesItOver(t *testing.T) {
+	t.Parallel()
+	const other = "#!/bin/sh\ntrain dpo\n"
+	afterOK, afterAny := apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_OK, apiv1.DependencyKind_DEPENDENCY_KIND_AFTER_ANY
+	for name, c := range map[string]struct {
+		text, directory string
+		kind            apiv1.DependencyKind
+		isEarly         bool
+		want            string
+	}{
+		"the same script":            {text: script, kind: afterOK, want: "COMPLETED"},
+		"submitted before the start": {text: script, kind: afterAny, isEarly: true, want: "PENDING"},
+		"the same directory":         {text: other, directory: "/out", kind: afterOK, want: "COMPLETED"},
+		"another directory":          {text: other, directory: "/dpo", kind: afterAny, want: "PENDING"},
+		"it needs a success":         {text: other, kind: afterOK, want: "PENDING"},
+		"it needs none":              {text: other, kind: afterAny, want: "COMPLETED"},
+	} {
+		s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false)
+		spec, environment := batchSpec(), fmt.Sprintf("SLURM_JOB_ID=%d\x00", s.job)
+		spec.Name, spec.ScriptBlob, spec.EnvironmentBlob = "next", hashOf([]byte(c.text)), hashOf([]byte(environment))
+		spec.Dependencies, spec.Recovery = []*apiv1.Dependency{{Kind: c.kind, JobId: s.job}}, s.check().Job(s.job).Spec.Recovery
+		if c.directory != "" {
+			spec.Checkpoint = &apiv1.CheckpointOptions{Directories: []string{c.directory}}
+		}
+		steps := []func(){
+			func() { s.play("a 1-25 killed") },
+			func() {
+				s.must(alice, &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{spec}, Blobs: []*logv1.BlobContent{blobOf(c.text), blobOf(environment)}})
+			},
+		}
+		if c.isEarly {
+			slices.Reverse(steps)
+		}
+		for _, step := range steps {
+			step()
+		}
+		s.expect(name, []string{": " + c.want})
+	}
+}
