@@ -134,6 +134,7 @@ func TestAJobCompletesOnlyIfItsTrainingHasEndedWell(t *testing.T) {
 		"an unknown exit before its total":  {"a 1-25/40 unknown: PENDING", "a 21-40/40 unknown: COMPLETED"},
 		"it then crashes while it loads":    {"a 1-20 killed: PENDING", "error: PENDING", "error: PENDING", "a 21-40 ok: COMPLETED"},
 		"a marker then skips it":            {"a 1-25 killed: PENDING", ": HELD"},
+		"a marker after no save at all":     {"a 1-3 killed: PENDING", ": HELD"},
 		"a crash before any training":       {"error: PENDING", "error: HELD"},
 		"a probe that always fails":         {"- 0-0 crashed, a 1-40 ok: PENDING", "- 0-0 crashed: COMPLETED"},
 		"a probe that fails once":           {"- 0-0 crashed, a 1-40 ok: PENDING", ": COMPLETED"},
@@ -171,10 +172,11 @@ func TestNoSaveThatFollowsAnUnrepairedCrashIsUsed(t *testing.T) {
 
 func TestATrialThatKeepsFailingIsGivenUp(t *testing.T) {
 	expectVerdicts(t, apiv1.Trainings_TRAININGS_INDEPENDENT, map[string][]string{
-		"it crashes once": {"a 1-25 crashed, b 1-20 ok: PENDING", "a 21-40 ok: COMPLETED"},
-		"it always does":  {"a 1-25 crashed, b 1-20 ok: PENDING", "a 21-25 crashed: PENDING", "a 21-25 crashed: COMPLETED"},
-		"at its start":    {"- 0-0 killed, b 1-20 ok: PENDING", "a 1-40 ok: COMPLETED"},
-		"it gets further": {"a 1-15 killed: PENDING", "a 11-25 killed: PENDING", "a 21-35 killed: PENDING", "a 31-40 ok: COMPLETED"},
+		"it crashes once":   {"a 1-25 crashed, b 1-20 ok: PENDING", "a 21-40 ok: COMPLETED"},
+		"it always does":    {"a 1-25 crashed, b 1-20 ok: PENDING", "a 21-25 crashed: PENDING", "a 21-25 crashed: COMPLETED"},
+		"a marker skips it": {"a 1-25 crashed, b 1-20 ok: PENDING", ": HELD"},
+		"at its start":      {"- 0-0 killed, b 1-20 ok: PENDING", "a 1-40 ok: COMPLETED"},
+		"it gets further":   {"a 1-15 killed: PENDING", "a 11-25 killed: PENDING", "a 21-35 killed: PENDING", "a 31-40 ok: COMPLETED"},
 	})
 }
 

@@ -109,10 +109,7 @@ func (q *inquiry) takeIdle(t training, bad *process) {
 		q.hasFailedAtStart = true
 	case bad.hasDiverged():
 		q.hasLoadedNaN = true
-	case t.hasStepsLeft() && trainings.HasSweep(q.v, q.a.JobId):
-		q.givenUp = append(q.givenUp, t)
-		return
-	case t.hasStepsLeft():
+	case t.hasStepsLeft(), q.declaresSaves() && len(q.v.Ledger(q.a.JobId)) == 0 && bad.hasFailed() && !scripts.IsWhole(bad.reached):
 		q.wasSkipped = true
 	default:
 		return

@@ -32,9 +32,17 @@ func readPlaces(pid int, places []string) []string {
 
 // preferUsers returns the processes that have to do with the deepest part of a directory; all if none has with any.
 func preferUsers(all []*process, directory string) []*process {
-	for ; len(all) > 1 && directory != filepath.Dir(directory); directory = filepath.Dir(directory) {
-		if users := keep(all, func(p *process) bool { return slices.Contains(p.places, filepath.Base(directory)) }); len(users) > 0 {
-			all = users
+	prefer := func(isPreferred func(*process) bool) bool {
+		preferred := keep(all, isPreferred)
+		if len(preferred) > 0 {
+			all = preferred
+		}
+		return len(preferred) > 0
+	}
+	for part := directory; len(all) > 1 && part != filepath.Dir(part); part = filepath.Dir(part) {
+		// Of two that name it, one that has its own directory only reads this one.
+		if prefer(func(p *process) bool { return slices.Contains(p.places, filepath.Base(part)) }) && part == directory {
+			prefer(func(p *process) bool { return !p.hasSaved() || p.savesIn == directory })
 		}
 	}
 	return all

@@ -50,10 +50,11 @@ type process struct {
 	// end is zero while it runs.
 	start, end time.Time
 	// handle is nil once status is final. That stays nil if it is unknown.
-	handle   *exits.Process
-	status   *unix.WaitStatus
-	writes   []write
-	hasSaved bool
+	handle *exits.Process
+	status *unix.WaitStatus
+	writes []write
+	// savesIn is the last directory in which it has surely saved.
+	savesIn string
 	// isEndRead is set once the output has been read after its exit.
 	isEndRead bool
 	// mayHaveRaised is set if it ran when an uncaught error was printed, and isStray once it is reported as a stray crash.
@@ -122,6 +123,8 @@ func (p *process) release() {
 		p.handle = nil
 	}
 }
+
+func (p *process) hasSaved() bool { return p.savesIn != "" }
 
 func (p *process) hasExited() bool { return !p.end.IsZero() }
 

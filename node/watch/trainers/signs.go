@@ -93,7 +93,7 @@ func (w *Watch) extendTrail(s Steps, writers []*process) {
 	}
 	t.narrow(writers)
 	all := t.candidates
-	t.candidates = keep(all, func(p *process) bool { return p.hasSaved || !slices.ContainsFunc(all, p.captures) })
+	t.candidates = keep(all, func(p *process) bool { return p.hasSaved() || !slices.ContainsFunc(all, p.captures) })
 	t.lastSign = s.Since
 	if isBareHeartbeat := s.Path == "" && s.First == 0; !isBareHeartbeat { // A loop beside the training may send those.
 		s.First = cmp.Or(t.stretch.First, s.First)
@@ -175,6 +175,6 @@ func (w *Watch) NoteSave(save *apiv1.Checkpoint) {
 	}
 	t.signs++
 	if likely := preferUsers(t.candidates, source); len(likely) == 1 {
-		likely[0].hasSaved = true
+		likely[0].savesIn = source
 	}
 }

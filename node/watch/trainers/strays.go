@@ -47,7 +47,7 @@ func (w *Watch) isExplained(p *process) bool {
 	for above := p; above != nil; above = above.parent {
 		ownsTrail := func(t *trail) bool { return t.findOwner() == above && (above != p || t.reported != nil) }
 		mayBeKilled := above != p && above.hasExited() && (above.status == nil || above.status.Signaled())
-		if above.isPooled() || mayBeKilled || (above == p || above.hasSaved) && slices.ContainsFunc(w.trails, ownsTrail) {
+		if above.isPooled() || mayBeKilled || (above == p || above.hasSaved()) && slices.ContainsFunc(w.trails, ownsTrail) {
 			return true
 		}
 	}

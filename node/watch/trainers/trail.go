@@ -50,7 +50,7 @@ func (t *trail) findOwner() *process {
 
 func (t *trail) listLikely() []*process {
 	likely := t.candidates
-	if savers := keep(likely, func(p *process) bool { return p.hasSaved }); len(savers) > 0 && t.save == "" {
+	if savers := keep(likely, (*process).hasSaved); len(savers) > 0 && t.save == "" {
 		likely = savers
 	}
 	// A data loader's workers write whenever their parent does.
@@ -124,7 +124,7 @@ func (t *trail) isDue(owner *process) bool {
 		return false
 	}
 	// Steps that come all at once may be an older log that somebody prints.
-	return t.signs > 1 || owner.hasSaved || owner.hasCrashed() || t.step != environ.BatchStep && owner.parent == nil
+	return t.signs > 1 || owner.hasSaved() || owner.hasCrashed() || t.step != environ.BatchStep && owner.parent == nil
 }
 
 func keep(all []*process, isKept func(*process) bool) []*process {
