@@ -62,14 +62,12 @@ func goesOnByOtherCounter(v *state.View, a *apiv1.Attempt, named *apiv1.ResumePo
 
 // runsOtherTraining reports whether the reported steps may be those of a training that the resume point is not for.
 func runsOtherTraining(v *state.View, a *apiv1.Attempt) bool {
-	before, hasSrun := records.LastStartedBefore(v, a).GetVerdict(), false
 	for step := range records.WithoutServices(v, v.LiveSteps(a.JobId, a.Number)) {
 		if step.Resume != nil {
 			return true
 		}
-		hasSrun = hasSrun || step.Id != state.BatchStep
 	}
-	return before.GetSharesStep() || !hasSrun && (before.GetHasSeveral() || before.GetRule() != "" && before.GetHasFinished())
+	return false
 }
 
 // CompareSaved compares a new save with the step that Muster named, for a program whose output is not read. It returns
