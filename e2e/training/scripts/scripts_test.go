@@ -20,7 +20,7 @@ const sideBySide = 10
 
 // quickSeeds have no waits. Between them they have every wording, stages, both kinds of sweep, overlapping trainings, roles, a retry,
 // a chain, hidden exits, neighbours, evaluations and successors.
-var quickSeeds = []uint64{4, 9, 14, 16, 19, 22, 41, 48, 216}
+var quickSeeds = []uint64{4, 9, 14, 16, 22, 41, 48, 116, 216}
 
 func chooseSeeds(t *testing.T) []uint64 {
 	selection := os.Getenv("MUSTER_SEEDS")
