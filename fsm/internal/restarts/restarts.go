@@ -41,7 +41,8 @@ func IsRepeated(v *state.View, job uint32, r *apiv1.RestartRequest) bool {
 func changesOf(r *apiv1.RestartRequest) *apiv1.RestartRequest {
 	return &apiv1.RestartRequest{
 		ScriptNamesCheckpoint: cmp.Or(r, &apiv1.RestartRequest{}).ScriptNamesCheckpoint,
-		ScriptBlob:            r.GetScriptBlob(), Arguments: r.GetArguments(), EnvironmentBlob: r.GetEnvironmentBlob(), Recovery: r.GetRecovery(),
+		ScriptBlob:            r.GetScriptBlob(),
+		Arguments:             r.GetArguments(), EnvironmentBlob: r.GetEnvironmentBlob(), Recovery: r.GetRecovery(),
 		Checkpoint: r.GetCheckpoint(), AutomaticRecovery: r.GetAutomaticRecovery(),
 	}
 }
@@ -152,8 +153,9 @@ func Merge(tx txn.Tx, known *apiv1.RequestedRestart, r *apiv1.RestartRequest) *a
 	next, before := cmp.Or(proto.CloneOf(known), &apiv1.RequestedRestart{}), changesOf(known.GetPending())
 	next.Pending = &apiv1.RestartRequest{
 		ScriptNamesCheckpoint: cmp.Or(r.ScriptNamesCheckpoint, before.ScriptNamesCheckpoint),
-		ScriptBlob:            cmp.Or(r.ScriptBlob, before.ScriptBlob), EnvironmentBlob: cmp.Or(r.EnvironmentBlob, before.EnvironmentBlob),
-		Arguments: cmp.Or(r.Arguments, before.Arguments), Recovery: cmp.Or(r.Recovery, before.Recovery),
+		ScriptBlob:            cmp.Or(r.ScriptBlob, before.ScriptBlob),
+		EnvironmentBlob:       cmp.Or(r.EnvironmentBlob, before.EnvironmentBlob),
+		Arguments:             cmp.Or(r.Arguments, before.Arguments), Recovery: cmp.Or(r.Recovery, before.Recovery),
 		Checkpoint: cmp.Or(r.Checkpoint, before.Checkpoint), AutomaticRecovery: r.AutomaticRecovery || before.AutomaticRecovery,
 	}
 	blobs.Hold(tx, next.Pending.ScriptBlob, next.Pending.EnvironmentBlob)

@@ -42,7 +42,8 @@ func FindLoaded(a *apiv1.Attempt) *apiv1.ResumePoint {
 // pointsToSave reports whether the save from which an attempt has started is the likely cause of its NaN.
 func pointsToSave(v *state.View, a *apiv1.Attempt) bool {
 	writer := v.Attempt(a.JobId, a.Resume.GetAttempt())
-	if mayAlwaysPrintNaN := writer != nil && !slices.ContainsFunc(writer.Samples, hasLoss); mayAlwaysPrintNaN || scripts.HasDroppedTrial(v, a) {
+	mayAlwaysPrintNaN := writer != nil && !slices.ContainsFunc(writer.Samples, hasLoss)
+	if mayAlwaysPrintNaN || scripts.HasDroppedTrial(v, a) {
 		return false
 	}
 	if bad := writer.GetBadOutput(); bad != nil && !bad.IsFailureLine { // The save was too close to that divergence to tell.

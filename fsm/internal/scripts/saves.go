@@ -14,7 +14,8 @@ import (
 // SavesOf returns an attempt's own saves. It includes torn and deleted saves, which show just as well that a step has trained.
 func SavesOf(v *state.View, a *apiv1.Attempt) []*apiv1.Checkpoint {
 	return slices.DeleteFunc(slices.Clone(v.Ledger(a.JobId)), func(c *apiv1.Checkpoint) bool {
-		return c.Fence.GetAttempt() != a.Number || c.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN || checkpoint.MayBeRivals(c)
+		mayBeOtherJobs := c.Origin == apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN || checkpoint.MayBeRivals(c)
+		return c.Fence.GetAttempt() != a.Number || mayBeOtherJobs
 	})
 }
 
@@ -28,8 +29,9 @@ func HasBegunBefore(v *state.View, save *apiv1.Checkpoint, at int64) bool {
 	})
 }
 
-// HasTornNextStage reports whether the only saves of a training that began after an attempt's resume point are torn, and still in
-// sight. They explain a failure better than that point does, and going back would merely undo a finished stage.
+// HasTornNextStage reports whether the only saves of a training that began after an attempt's resume point are torn,
+// and still in sight. They explain a failure better than that point does, and going back would merely undo a
+// finished stage.
 func HasTornNextStage(v *state.View, a *apiv1.Attempt) bool {
 	return v.Level() >= level.SoundResumes && slices.ContainsFunc(v.Ledger(a.JobId), func(c *apiv1.Checkpoint) bool {
 		isTorn := c.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL && !c.Pruned && c.AsidePath == ""

@@ -68,8 +68,8 @@ func CannotBeToldApart(v *state.View, a *apiv1.Attempt) bool {
 	return len(scripts.ResumeArgs(v.Job(a.JobId), a.Resume)) > 0 && lastVerdict(v, a.JobId).GetSharesStep()
 }
 
-// ResumesOtherTraining reports whether an attempt's resume point is of a training that has finished. Going back would then merely
-// undo that training.
+// ResumesOtherTraining reports whether an attempt's resume point is of a training that has finished. Going back
+// would then merely undo that training.
 func ResumesOtherTraining(v *state.View, a *apiv1.Attempt) bool {
 	if !isJudged(v, a.JobId) {
 		return released.ResumesOtherTraining(v, a)
