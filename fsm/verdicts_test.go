@@ -21,11 +21,13 @@ type judgedRun struct {
 	*scriptRun
 	usesSrun  bool
 	processes uint32
+	// pauseMs precedes and follows the steps of each process.
+	pauseMs int64
 }
 
 func startJudged(t *testing.T, relation apiv1.Trainings, usesSrun bool, changes ...func(*apiv1.JobSpec)) *judgedRun {
 	declare := func(spec *apiv1.JobSpec) { spec.Recovery.Trainings = relation }
-	return &judgedRun{scriptRun: startScript(t, level.Verdicts, append(changes, declare)...), usesSrun: usesSrun}
+	return &judgedRun{scriptRun: startScript(t, level.Verdicts, append(changes, declare)...), usesSrun: usesSrun, pauseMs: 10_000}
 }
 
 var processExits = map[string]*apiv1.TaskExit{"ok": {}, "killed": {Signal: 9}, "crashed": {Code: 1}, "unknown": nil}
@@ -39,7 +41,7 @@ func (s *judgedRun) play(process string) {
 	if s.usesSrun { // A pipe hides the exit code from it.
 		step = s.srun("bash -c train|tee")
 	}
-	s.ms += 10_000
+	s.ms += s.pauseMs
 	s.processes++
 	p := &apiv1.TrainingProcess{Id: uint64(s.processes), Pid: s.processes, StepId: step.Id, StartTime: s.stamp(), FirstStep: first}
 	if last > 0 {
@@ -50,7 +52,7 @@ func (s *judgedRun) play(process string) {
 		s.save("/out/"+directory, saved)
 		p.Directory = checkpoint.HashDirectory("/out/" + directory + "/any")
 	}
-	s.ms += 10_000
+	s.ms += s.pauseMs
 	p.LastSignTime, p.EndTime, p.Exit = s.stamp(), s.stamp(), processExits[end]
 	if s.tell(p); s.usesSrun {
 		s.exit(step, 0)
@@ -175,8 +177,14 @@ func TestATrialThatKeepsFailingIsGivenUp(t *testing.T) {
 		"it crashes once":   {"a 1-25 crashed, b 1-20 ok: PENDING", "a 21-40 ok: COMPLETED"},
 		"it always does":    {"a 1-25 crashed, b 1-20 ok: PENDING", "a 21-25 crashed: PENDING", "a 21-25 crashed: COMPLETED"},
 		"a marker skips it": {"a 1-25 crashed, b 1-20 ok: PENDING", ": HELD"},
-		"at its start":      {"- 0-0 killed, b 1-20 ok: PENDING", "a 1-40 ok: COMPLETED"},
-		"it gets further":   {"a 1-15 killed: PENDING", "a 11-25 killed: PENDING", "a 21-35 killed: PENDING", "a 31-40 ok: COMPLETED"},
+		"an early retry, beside another's crashes": {
+			"a 1-25 crashed, b 1-3 killed, b 1-20 ok: PENDING", "a 21-25 crashed: PENDING", "a 21-25 crashed: COMPLETED",
+		},
+		"it cannot load its save, and the one before is another's": {
+			"a 1-15 killed, b 1-40 ok: PENDING", "a 11-25 killed: PENDING", "error: PENDING", "error: COMPLETED",
+		},
+		"at its start":    {"- 0-0 killed, b 1-20 ok: PENDING", "a 1-40 ok: COMPLETED"},
+		"it gets further": {"a 1-15 killed: PENDING", "a 11-25 killed: PENDING", "a 21-35 killed: PENDING", "a 31-40 ok: COMPLETED"},
 	})
 }
 
@@ -318,8 +326,8 @@ func TestOnlyAJobThatContinuesTheRunTakesItOver(t *testing.T) {
 				s.must(alice, &logv1.SubmitJobs{Specs: []*apiv1.JobSpec{spec}, Blobs: []*logv1.BlobContent{blobOf(c.text), blobOf(environment)}})
 			},
 		}
-		if c.isEarly {
-			slices.Reverse(steps)
+		if c.isEarly { // The node's clock is behind, and the trainer crashes at once.
+			s.pauseMs, steps = 100, []func(){steps[1], func() { s.ms -= 110 }, func() { s.play("a 1-5 killed") }}
 		}
 		for _, step := range steps {
 			step()

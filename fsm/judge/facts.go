@@ -90,7 +90,7 @@ func (q *inquiry) takeStale(t training) {
 	if isInUse := func(c *apiv1.Checkpoint) bool { return !ledger.IsRejected(c) }; last.attempt == q.a || slices.ContainsFunc(last.saves, isInUse) {
 		q.hasStaleSaves = true
 	}
-	hasFailed := q.hasError() && last.attempt != q.a
+	hasFailed := q.hasError(last) && last.attempt != q.a
 	q.hasFailedAtStart = q.hasFailedAtStart || hasFailed
 	q.wasSkipped = q.wasSkipped || last.keepsStale && last.attempt == q.a || !q.hasStaleSaves && !hasFailed
 }
@@ -98,14 +98,14 @@ func (q *inquiry) takeStale(t training) {
 // takeIdle is for a training that an earlier attempt has left unfinished, and that has shown nothing since.
 func (q *inquiry) takeIdle(t training, bad *process) {
 	closeCalls := keep(ledger.ListCloseCalls(q.v, q.v.Job(q.a.JobId)), func(c *apiv1.Checkpoint) bool { return slices.Contains(bad.saves, c) })
-	hasFailedStep := slices.ContainsFunc(slices.Collect(q.v.AttemptSteps(q.a.JobId, q.a.Number)), scripts.HasFailed)
+	hasFailedStep := slices.ContainsFunc(q.listUnexplained(), scripts.HasFailed)
 	hasTrainedUnseen := len(q.latest) == 0 && (q.a.FiniteLoss != nil || q.a.LocalCheckpoint.GetAttempt() == q.a.Number)
 	switch {
-	case hasTrainedUnseen || q.history.mayBeRetried(t) && !q.hasError():
+	case hasTrainedUnseen || q.history.mayBeRetried(t) && !q.hasError(bad):
 		return
 	case len(closeCalls) > 0:
 		q.hasCloseCall, q.closeCalls = true, append(q.closeCalls, closeCalls...)
-	case q.hasError() && !scripts.IsWhole(bad.reached), hasFailedStep && t.hasStepsLeft():
+	case q.hasError(bad) && !scripts.IsWhole(bad.reached), hasFailedStep && t.hasStepsLeft():
 		q.hasFailedAtStart = true
 	case bad.hasDiverged():
 		q.hasLoadedNaN = true
@@ -142,14 +142,25 @@ func (q *inquiry) isGivenUp(t training, bad *process) bool {
 	return tries >= triesOfOther
 }
 
-// hasError reports whether a step or the script has ended in an uncaught error, or was killed.
-func (q *inquiry) hasError() bool {
-	for s := range records.WithoutServices(q.v, q.v.AttemptSteps(q.a.JobId, q.a.Number)) {
-		if s.FirstError != nil || wasKilled(s) {
-			return true
-		}
-	}
-	return false
+// listUnexplained returns the steps of the attempt in which no training has failed. A failure in another one is that training's.
+func (q *inquiry) listUnexplained() []*apiv1.Step {
+	failed := keep(q.latest, (*process).hasFailed)
+	return keep(slices.Collect(records.WithoutServices(q.v, q.v.AttemptSteps(q.a.JobId, q.a.Number))), func(s *apiv1.Step) bool {
+		return !slices.ContainsFunc(failed, func(p *process) bool { return p.step == s || s.Id == state.BatchStep && haveSameError(s, p.step) })
+	})
+}
+
+// hasError reports whether something has crashed that may have been the successor of an earlier attempt's process, at its start.
+func (q *inquiry) hasError(earlier *process) bool {
+	return len(q.strays) > 0 || slices.ContainsFunc(q.listUnexplained(), func(s *apiv1.Step) bool {
+		isHarmless := !s.FirstError.GetEndsOutput() && earlier.step.Id != s.Id && haveSameError(s, q.v.Step(s.JobId, earlier.attempt.Number, s.Id))
+		return s.FirstError != nil && !isHarmless || wasKilled(s)
+	})
+}
+
+// haveSameError takes steps that may be nil.
+func haveSameError(s, other *apiv1.Step) bool {
+	return s.GetFirstError() != nil && s.FirstError.Fingerprint == other.GetFirstError().GetFingerprint()
 }
 
 // findsLateError reports whether the output shows an error that no training has followed. Its process may have gone unseen.
@@ -173,16 +184,17 @@ func (q *inquiry) findsLateError() bool {
 
 // findSuccessor returns the job that the script has submitted since its last failure; 0 if there is none.
 func (q *inquiry) findSuccessor() uint32 {
-	var startedAt, failedAt int64
+	var runningAt, failedAt int64
 	if q.culprit != nil && q.culprit.hasFailed() {
-		startedAt, failedAt = q.culprit.from, q.culprit.until
+		// A job that the script has submitted just before must not pass for a later one, although two clocks tell the times.
+		runningAt, failedAt = q.culprit.from+(q.culprit.until-q.culprit.from)/2, q.culprit.until
 	} else if failed := diagnosis.FailedStep(q.v, q.a); scripts.HasFailed(failed) {
 		failedAt = records.Nanos(failed.EndTime)
 	} else {
 		return 0
 	}
 	return scripts.FindSuccessorSince(q.v, q.v.Job(q.a.JobId), failedAt/1e9-scripts.SubmitLeadS, func(later *apiv1.Job) bool {
-		return records.Nanos(later.Status.SubmitTime) >= startedAt && q.isContinuedBy(later)
+		return records.Nanos(later.Status.SubmitTime) >= runningAt && q.isContinuedBy(later)
 	})
 }
 

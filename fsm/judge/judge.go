@@ -230,17 +230,19 @@ func (q *inquiry) listSteps() (steps []*logv1.JudgedStep) {
 // summarize returns what the diagnosis and the next attempt need to know.
 func (q *inquiry) summarize() *apiv1.Verdict {
 	hasFinished := len(q.trainings) > 0 && len(q.open) == 0
-	isSurelyOpen := func(t training) bool { return t.hasStepsLeft() || t.last().ending.grade != inferred }
+	isSurelyOpen := func(t training) bool {
+		return t.hasStepsLeft() || t.last().ending.grade != inferred || q.hasError(t.last())
+	}
 	s := &apiv1.Verdict{
 		HasFinished: hasFinished && len(q.givenUp) == 0, HasGivenUp: hasFinished && len(q.givenUp) > 0,
 		HasSeveral: len(q.trainings) > 1, SuccessorJobId: q.findSuccessor(),
 	}
 	if unsure := keep(q.trainings, training.isOpen); len(unsure) > 0 { // A restart without a step cannot tell a gate from an outage.
-		s.HasFinished, s.MayHaveFinished = false, !slices.ContainsFunc(unsure, isSurelyOpen) && !q.hasError()
+		s.HasFinished, s.MayHaveFinished = false, !slices.ContainsFunc(unsure, isSurelyOpen)
 	}
-	resumed := &process{directories: []uint64{checkpoint.HashDirectory(q.a.Resume.GetPath())}}
+	undone, failing := q.findUndone(), slices.IndexFunc(q.trainings, training.isOpen)
 	for i, t := range q.trainings {
-		s.ResumesFinished = s.ResumesFinished || t.savesWith(resumed) && !t.isOpen()
+		s.ResumesFinished = s.ResumesFinished || t.savesWith(undone) && i != failing
 		sharesStep := func(other training) bool { return other.hasSaved() && other.last().step == t.last().step }
 		s.SharesStep = s.SharesStep || slices.ContainsFunc(q.trainings[:i], sharesStep)
 		for _, p := range t {
@@ -256,6 +258,17 @@ func (q *inquiry) summarize() *apiv1.Verdict {
 		s.CrashedStepId = new(last.Id)
 	}
 	return s
+}
+
+// findUndone returns a stand-in with the directories that a fall back to an older save would affect.
+func (q *inquiry) findUndone() *process {
+	undone := &process{directories: []uint64{checkpoint.HashDirectory(q.a.Resume.GetPath())}}
+	candidates := checkpoint.Candidates(q.v.Ledger(q.a.JobId), q.v.Job(q.a.JobId).Spec.Checkpoint)
+	older := slices.IndexFunc(candidates, func(c *apiv1.Checkpoint) bool { return c.Step < q.a.Resume.GetStep() })
+	for _, c := range candidates[:older+1] {
+		undone.takeDirectory(checkpoint.HashDirectory(c.Path))
+	}
+	return undone
 }
 
 func listPaths(saves []*apiv1.Checkpoint) (paths []string) {

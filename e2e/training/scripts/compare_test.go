@@ -27,6 +27,8 @@ var alwaysCounted = []string{
 	restartWithoutCause, restartNeedlessly, stopNeedlessly,
 }
 
+const runsOfEachWording = 3
+
 // comparison judges the runs of one seed.
 type comparison struct {
 	t      *testing.T
@@ -67,9 +69,7 @@ func compare(t *testing.T, site site, seed uint64, note func(remark string)) {
 		c.fail(breakOtherRules, observed, findDifferences(observed.outcome, plain.outcome)...)
 	}
 	c.judgeRules(auto, autoHit, reworded)
-	if changes := findChanges(reworded.outcome, autoHit.outcome); len(changes) > 0 {
-		c.fail(dependOnWording, reworded, append(changes, "as composed, "+autoHit.describe())...)
-	}
+	c.judgeWordings(autoHit, reworded, submit)
 	if autoHit.isHeld() && reworded.isHeld() && reworded.starts != autoHit.starts {
 		note("are held after another number of starts when reworded")
 	}
@@ -128,6 +128,28 @@ func (c comparison) judgeRules(runs ...*run) {
 		if len(findViolations(r.outcome, unexcused)) > len(findViolations(r.outcome, e)) {
 			c.note("are excused because " + e.excuse)
 		}
+	}
+}
+
+// judgeWordings repeats runs that differ, because a script may race with Muster, as a save does with the detection of a NaN. The
+// wording is at fault only if no run in one has ended like any in the other.
+func (c comparison) judgeWordings(composed, reworded *run, submit func(string, submission) *run) {
+	originals, others := []*run{composed}, []*run{reworded}
+	hasMatch := func(other *run) bool {
+		return slices.ContainsFunc(originals, func(original *run) bool { return len(findChanges(other.outcome, original.outcome)) == 0 })
+	}
+	for !slices.ContainsFunc(others, hasMatch) {
+		if len(others) == runsOfEachWording {
+			c.fail(dependOnWording, reworded, append(findChanges(reworded.outcome, composed.outcome), "as composed, "+composed.describe())...)
+			return
+		}
+		original, other := submit(fmt.Sprint("auto-hit-", len(others)), composed.submission), submit(fmt.Sprint("reworded-hit-", len(others)), reworded.submission)
+		await(original, other)
+		c.judgeRules(original, other)
+		originals, others = append(originals, original), append(others, other)
+	}
+	if len(others) > 1 {
+		c.note("get another verdict when they are repeated")
 	}
 }
 

@@ -57,14 +57,18 @@ type terms struct {
 	kept int
 	// areStages is set if each training may build on those that began before it.
 	areStages bool
+	// hasOnlyTimes is set if neither steps nor weights tell whether a save precedes a NaN. One within closeSteps may be set aside.
+	hasOnlyTimes bool
 }
+
+const closeSteps = 10
 
 // readOutcome reads the directory of a run by one of its records.
 func readOutcome(dir fs.FS, recordName string, isOver bool, declared terms) outcome {
 	record, _ := fs.ReadFile(dir, recordName) // It is missing if the script never started.
 	o := outcome{record: string(record), results: map[string]string{}, traces: readTraces(dir)}
 	sound := map[string]entry{} // The files that the program has left in place, by their paths.
-	hasDiverged := map[string]bool{}
+	hasDiverged, isDoubted := map[string]bool{}, map[entry]bool{}
 	highest := map[string]int{}  // The highest step of which a training has had a sound save.
 	isStale := map[string]bool{} // The stages that follow an unfinished one. Their saves are not sound.
 	var order []string           // The trainings, by their first starts.
@@ -96,6 +100,9 @@ func readOutcome(dir fs.FS, recordName string, isOver bool, declared terms) outc
 			delete(sound, e.path)
 		case "diverged":
 			hasDiverged[e.training] = true
+			for _, save := range sound {
+				isDoubted[save] = isDoubted[save] || declared.hasOnlyTimes && save.training == e.training && e.step-save.step < closeSteps
+			}
 		case "overlapped":
 			o.harms = append(o.harms, e.training+" ran twice at once")
 		case "resumed":
@@ -121,7 +128,7 @@ func readOutcome(dir fs.FS, recordName string, isOver bool, declared terms) outc
 	for _, path := range slices.Sorted(maps.Keys(sound)) {
 		e := sound[path]
 		mayBePruned := e.event == "saved" && declared.kept > 0 && countLaterSaves(sound, e) >= declared.kept
-		if !mayBePruned && !holds(dir, e) {
+		if !mayBePruned && !isDoubted[e] && !holds(dir, e) {
 			o.harms = append(o.harms, fmt.Sprintf("%s no longer has step %d", path, e.step))
 		}
 	}

@@ -46,7 +46,8 @@ type run struct {
 	dir         string
 	hasActed    bool
 	drainedNode string
-	lastJob     *apiv1.Job
+	// lastJob is the newest of its jobs, unless that waits behind one that is held.
+	lastJob *apiv1.Job
 	outcome
 }
 
@@ -144,7 +145,8 @@ func (r *run) listJobs(names ...string) []*apiv1.Job {
 }
 
 func (r *run) goesOn() bool {
-	var isRunning, isWaiting, isHeld bool
+	var isRunning, isWaiting bool
+	var heldJob *apiv1.Job
 	for _, job := range r.listJobs(r.name, r.companyName(), r.evaluationName()) {
 		if job.Spec.Name == r.name && job.Id >= r.lastJob.GetId() {
 			r.lastJob = job
@@ -153,13 +155,16 @@ func (r *run) goesOn() bool {
 		case status.State == apiv1.JobState_JOB_STATE_RUNNING || status.Completing:
 			isRunning = true
 		case status.Reason == apiv1.WaitReason_WAIT_REASON_JOB_HELD_RECOVERY:
-			isHeld = true
+			heldJob = job
 		case status.Reason == apiv1.WaitReason_WAIT_REASON_DEPENDENCY_NEVER_SATISFIED:
 		case status.State < apiv1.JobState_JOB_STATE_RUNNING:
 			isWaiting = true
 		}
 	}
-	return isRunning || isWaiting && !isHeld // A successor waits for ever behind a held job.
+	if heldJob != nil && !isRunning && r.lastJob.Status.State < apiv1.JobState_JOB_STATE_RUNNING {
+		r.lastJob = heldJob
+	}
+	return isRunning || isWaiting && heldJob == nil // A successor waits for ever behind a held job.
 }
 
 func (r *run) isHeld() bool {
@@ -172,7 +177,7 @@ func (r *run) finish() {
 	if r.script.has("quality gate") {
 		intended = apiv1.JobState_JOB_STATE_FAILED
 	}
-	declared := terms{areStages: r.script.hasAny("stages", "undeclared")}
+	declared := terms{areStages: r.script.hasAny("stages", "undeclared"), hasOnlyTimes: r.script.has("two counters") && !r.script.has("trainer")}
 	if r.mode == protectedMode {
 		declared.kept = r.script.kept
 	}
@@ -213,10 +218,14 @@ func (r *run) findViolations(e expectation) []string {
 func (r *run) describe() string {
 	status := r.lastJob.GetStatus()
 	text := fmt.Sprintf("%s has the record and the output. The last job was %v: %s\n", r.dir, status.GetState(), status.GetSentence())
-	job, err := r.api.Jobs().GetJob(r.t.Context(), &apiv1.GetJobRequest{JobId: r.lastJob.GetId()})
-	fatal.On(r.t, err)
-	for _, a := range job.Attempts {
-		text += fmt.Sprintf("attempt %d: %s; the verdict is {%v}\n", a.Number, a.EndSentence, a.Verdict)
+	var attempts []*apiv1.Attempt
+	for _, listed := range r.listJobs(r.name) {
+		job, err := r.api.Jobs().GetJob(r.t.Context(), &apiv1.GetJobRequest{JobId: listed.Id})
+		fatal.On(r.t, err)
+		attempts = append(attempts, job.Attempts...)
+	}
+	for _, a := range attempts {
+		text += fmt.Sprintf("job %d, attempt %d: %s; the verdict is {%v}\n", a.JobId, a.Number, a.EndSentence, a.Verdict)
 		for _, p := range a.TrainingProcesses {
 			since := func(t *timestamppb.Timestamp) float64 { return max(0, t.AsTime().Sub(a.StartTime.AsTime()).Seconds()) }
 			text += fmt.Sprintf("  process %d of step %d, %.2f to %.2f s, exit {%v} known %v, directory %03x, from step %d to {%v}\n", p.Pid,

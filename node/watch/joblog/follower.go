@@ -248,6 +248,10 @@ func (f *Follower) Run(ctx context.Context) {
 		case <-time.After(poll.NextBackOff()):
 		}
 		f.runRound(ctx, q)
+		// A round reads only one line of a shared file, and it takes several to tell a divergence from an overflow.
+		if slices.ContainsFunc(f.files.all, func(file *file) bool { return file.sharing.isOn() && file.scanner.EndsInNaN() }) {
+			poll.Reset()
+		}
 		if q.read != nil {
 			close(q.read)
 		}

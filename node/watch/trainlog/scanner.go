@@ -131,6 +131,9 @@ func (s *Scanner) Rises() int { return s.rises }
 // EndsInStep reports whether the last line was one of the training.
 func (s *Scanner) EndsInStep() bool { return s.endsInStep }
 
+// EndsInNaN reports whether the last loss was not a number.
+func (s *Scanner) EndsInNaN() bool { return s.divergence.symptom == nanLoss && !s.muting.isOn }
+
 // WasNamedFormat reports whether the last line was a step of a framework that --progress-pattern can name. NeMo counts
 // as Megatron-LM.
 func (s *Scanner) WasNamedFormat() bool { return patternNames[s.lastFormat] || s.lastFormat == "nemo" }
