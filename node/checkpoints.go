@@ -11,7 +11,6 @@ import (
 	"github.com/muster-hpc/muster/node/internal/hook"
 	"github.com/muster-hpc/muster/node/internal/localsets"
 	"github.com/muster-hpc/muster/node/internal/outcome"
-	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/ledger"
 	"github.com/muster-hpc/muster/node/workorder"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -30,7 +29,7 @@ func openCheckpoints(a *Agent) (*checkpoints.Manager, error) {
 	return checkpoints.New(checkpoints.Config{
 		Ledger: keeper, LocalSets: localSets, Node: a.cfg.Spec, Block: &a.block,
 		UserOf: a.accounts.User, CheckStorage: a.dirs.CheckCheckpointDir, Directories: a.paths.CheckpointDirs,
-		Processes: func(job uint32) map[uint32][]int { return usage.ListProcesses(a.listTrainingSteps(job, nil)) },
+		Processes: a.listTrainingProcesses,
 		UserError: func(err error) error { return outcome.UserError(err) },
 		Unprepared: func(ctx context.Context, order *nodev1.DesiredAttempt, why error) {
 			a.wg.Go(func() { a.unprepared(ctx, order, why) })

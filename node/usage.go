@@ -23,12 +23,22 @@ func (a *Agent) listTrainingSteps(job uint32, only *uint32) []usage.Step {
 	return slices.DeleteFunc(a.runningSteps(job, only), func(s usage.Step) bool { return s.IsService })
 }
 
+// listTrainingProcesses includes the steps that are starting, whose tasks run before their supervisor has said so.
+func (a *Agent) listTrainingProcesses(job uint32) map[uint32][]int {
+	steps := a.listSteps(job, nil, reconcile.PhaseStarting, reconcile.PhaseRunning)
+	return usage.ListProcesses(slices.DeleteFunc(steps, func(s usage.Step) bool { return s.IsService }))
+}
+
 func (a *Agent) sampleServices(job uint32) []*nodev1.TaskUsage {
 	tasks, _ := usage.Sample(slices.DeleteFunc(a.runningSteps(job, nil), func(s usage.Step) bool { return !s.IsService }))
 	return tasks
 }
 
 func (a *Agent) runningSteps(job uint32, only *uint32) []usage.Step {
+	return a.listSteps(job, only, reconcile.PhaseRunning)
+}
+
+func (a *Agent) listSteps(job uint32, only *uint32, phases ...reconcile.Phase) []usage.Step {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var steps []usage.Step
@@ -38,7 +48,7 @@ func (a *Agent) runningSteps(job uint32, only *uint32) []usage.Step {
 		}
 		for id, s := range at.steps {
 			selected := only == nil || *only == id
-			if !selected || s.phase != reconcile.PhaseRunning {
+			if !selected || !slices.Contains(phases, s.phase) {
 				continue
 			}
 			order := s.record.GetOrder()

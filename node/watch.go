@@ -31,6 +31,7 @@ func newWatcher(a *Agent) *watch.Watcher {
 		},
 		ServiceUsage: a.sampleServices,
 		Steps:        a.listTrainingSteps,
+		Processes:    a.listTrainingProcesses,
 		UserOf:       a.accounts.User,
 		LacksStorage: a.dirs.LacksStorage,
 		WatchGPUWork: func(order *nodev1.DesiredAttempt) func() bool { return gpuwatch.WatchWork(a.cfg.Accelerators, order) },

@@ -179,7 +179,8 @@ func (q *inquiry) findsLateError() bool {
 	if e == nil || hasOwnError {
 		return false
 	}
-	return !scripts.IsWhole(last.reached) || e.EndsOutput && last.exit != nil
+	mayPrecede := last.reached == nil && last.exit != nil && e == script.GetFirstError() // No step shows where it has begun.
+	return !scripts.IsWhole(last.reached) && !mayPrecede || e.EndsOutput && last.exit != nil
 }
 
 // findSuccessor returns the job that the script has submitted since its last failure; 0 if there is none.

@@ -171,6 +171,9 @@ func (t training) total() uint64 {
 // isFollowedBy reports whether a process has taken up the training's steps, instead of beginning anew.
 func (t training) isFollowedBy(p *process) bool {
 	saved := t.highest((*process).savedStep)
+	if p.reached == nil && len(p.saves) > 0 {
+		return saved > 0 && p.saves[0].Step > saved
+	}
 	countsOtherwise := saved > t.highest(func(own *process) uint64 { return 2 * own.reached.GetLoggedStep() }) // As samples do.
 	return t[0].first > 0 && p.first > t[0].first && (p.first > saved || countsOtherwise)
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/node/internal/hook"
-	"github.com/muster-hpc/muster/node/internal/usage"
 	"github.com/muster-hpc/muster/node/watch/trainers"
 	"github.com/muster-hpc/muster/ops/host/exits"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -56,7 +55,7 @@ func (w *Watcher) watchTrainers(ctx context.Context, order *nodev1.DesiredAttemp
 	watch := trainers.New(trainers.Config{
 		Nodes:      max(1, environ.CountNodes(order.GetNodeList())),
 		RunsScript: order.GetNodeIndex() == 0,
-		Processes:  func() map[uint32][]int { return usage.ListProcesses(w.cfg.Steps(order.GetJob().GetId(), nil)) },
+		Processes:  func() map[uint32][]int { return w.cfg.Processes(order.GetJob().GetId()) },
 		ReadOutput: func(ctx context.Context) {
 			if follower := w.findFollower(name); follower != nil {
 				follower.Read(ctx)

@@ -29,6 +29,8 @@ type Config struct {
 	ServiceUsage func(job uint32) []*nodev1.TaskUsage
 	// Steps returns the running steps that Usage samples.
 	Steps func(job uint32, step *uint32) []usage.Step
+	// Processes returns the process ids of such steps, from the moment of their start.
+	Processes func(job uint32) map[uint32][]int
 	// UserOf looks up a job's user.
 	UserOf func(*apiv1.JobOwner) (rights.User, error)
 	// LacksStorage reports whether an outage keeps this node from an attempt's directories.

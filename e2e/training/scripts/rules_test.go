@@ -74,6 +74,8 @@ func (s *script) findExcuse(f fault, policy string) string {
 	switch {
 	case isDeath && f.step <= 10 && s.logFormat == unrecognisedFormat: // The first save is complete after step 10.
 		return untrainedExcuse
+	case s.losesOversizedTrial(f):
+		return untrainedExcuse
 	case isDeath && s.hidesDeaths():
 		return hiddenExcuse
 	case f.kind == "nan" && strings.Contains(policy, nansOnlyWarn):
@@ -84,6 +86,11 @@ func (s *script) findExcuse(f fault, policy string) string {
 		return nanExcuse
 	}
 	return ""
+}
+
+// losesOversizedTrial reports whether a later job meets that trial, which then crashes without a step or a save that shows.
+func (s *script) losesOversizedTrial(f fault) bool {
+	return s.has("oversized trial") && s.logFormat == unrecognisedFormat && (s.isChain() || f.kind == "resubmit")
 }
 
 // hidesDeaths reports whether neither an exit status nor a stated total shows that the program has died.

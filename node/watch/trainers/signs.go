@@ -79,8 +79,8 @@ func (w *Watch) extendTrail(s Steps, writers []*process) {
 	source := fmt.Sprint(s.Step, s.Path)
 	t := w.open[source]
 	if t == nil || t.isEndedBy(s, writers) {
-		if t != nil && t.isFragment() {
-			w.trails = slices.DeleteFunc(w.trails, func(old *trail) bool { return old == t })
+		if t != nil && s.HasFallen && t.signs == 1 && t.reported == nil {
+			w.yieldTrail(t, writers)
 		}
 		if t != nil { // Those that have left the old trail have left none since.
 			writers = keep(writers, func(p *process) bool { return !p.hasExited() || !slices.Contains(t.candidates, p) })
@@ -117,9 +117,18 @@ func (t *trail) isEndedBy(s Steps, writers []*process) bool {
 	return owner.end.Before(s.Since) && slices.ContainsFunc(writers, isNewer)
 }
 
-// isFragment reports whether an ended trail is only one of the many that two processes leave in a log that they share.
-func (t *trail) isFragment() bool {
-	return t.signs == 1 && t.stretch.HasFallen && t.reported == nil && !slices.ContainsFunc(t.candidates, (*process).hasExited)
+// yieldTrail is for steps that were read at once, and that lower ones follow. Whoever goes on with those has not left them. If
+// nobody else can have, they are an older log, or one of the many pieces of a log that two processes share.
+func (w *Watch) yieldTrail(t *trail, followers []*process) {
+	t.candidates = keep(t.candidates, func(p *process) bool {
+		isOutlived := func(other *process) bool {
+			return other != p && other.wasAliveSince(p.end) && !other.isAncestorOf(p) && !p.isAncestorOf(other)
+		}
+		return p.hasExited() && slices.ContainsFunc(followers, isOutlived)
+	})
+	if len(t.candidates) == 0 {
+		w.trails = slices.DeleteFunc(w.trails, func(old *trail) bool { return old == t })
+	}
 }
 
 func (w *Watch) beginTrail(source string, t *trail) *trail {

@@ -90,8 +90,8 @@ func listDescendants(root int) []int {
 	return pids
 }
 
-// observe returns how the processes of a script have ended that are reported as training, by their names.
-func observe(t *testing.T, script string) map[string]string {
+// observe returns how the processes of a script have ended that are reported as training, and their highest steps, by their names.
+func observe(t *testing.T, script string) (ends map[string]string, reached map[string]uint64) {
 	patterns, err := trainlog.Compile("auto", "")
 	self, selfErr := os.Executable()
 	if err := errors.Join(err, selfErr); err != nil {
@@ -137,11 +137,19 @@ func observe(t *testing.T, script string) map[string]string {
 		pid, _ := os.ReadFile(file)
 		names[string(pid)] = strings.TrimSuffix(filepath.Base(file), ".pid")
 	}
-	ends := map[string]string{}
+	ends, reached = map[string]string{}, map[string]uint64{}
 	for _, p := range s.records {
-		ends[cmp.Or(names[fmt.Sprint(p.Pid)], "another")] = fmt.Sprintf("%d:%d", p.Exit.GetCode(), p.Exit.GetSignal())
+		name := cmp.Or(names[fmt.Sprint(p.Pid)], "another")
+		ends[name], reached[name] = fmt.Sprintf("%d:%d", p.Exit.GetCode(), p.Exit.GetSignal()), max(reached[name], p.Reached.GetLoggedStep())
 	}
-	return ends
+	return ends, reached
+}
+
+func TestAnOlderLogIsNotTakenForTheStepsOfTheNextProcess(t *testing.T) {
+	_, reached := observe(t, `seq -f 'step %g/40 loss 2' 39; $train a 20 0`)
+	if want := map[string]uint64{"a": 20}; !maps.Equal(reached, want) {
+		t.Errorf("the processes have reached %v, want %v", reached, want)
+	}
 }
 
 func TestOnlyTheProcessesThatTrainOrCrashAreReported(t *testing.T) {
@@ -161,7 +169,7 @@ func TestOnlyTheProcessesThatTrainOrCrashAreReported(t *testing.T) {
 		`seq -f 'step %g/40 loss 2' 30; sleep 0.5; false`:     {},
 		`sh -c 'sleep 0.3; exit 1'; $train a 30 0; sleep 0.1`: {"a": "0:0"},
 	} {
-		if got := observe(t, script); !maps.Equal(got, want) {
+		if got, _ := observe(t, script); !maps.Equal(got, want) {
 			t.Errorf("%s: the ends are %v, want %v", script, got, want)
 		}
 	}
