@@ -155,6 +155,9 @@ func TestNoSaveThatFollowsAnUnrepairedCrashIsUsed(t *testing.T) {
 		"it crashes before its first save": {
 			"a 1-3 crashed, b 1-20 ok: PENDING", "a 1-40 ok: PENDING" + stale, "b 1-20 ok: COMPLETED",
 		},
+		"its saves are not found": {
+			"- 1-25 crashed, b 1-20 ok: PENDING", "- 21-40 ok: PENDING" + stale, "b 1-20 ok: COMPLETED",
+		},
 		"it crashes before its first step": {
 			"- 0-0 crashed, b 1-20 ok: PENDING", "a 1-40 ok: PENDING" + stale, "b 1-20 ok: COMPLETED",
 		},

@@ -94,8 +94,11 @@ func (p *process) hasTornLastSave() bool {
 		return false
 	}
 	last := p.saves[len(p.saves)-1]
-	isTorn := last.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL && !last.Pruned && last.FoundDirectory == ""
-	return isTorn && max(p.savedStep(), p.attempt.Resume.GetStep()) > 0 && p.savedStep() < last.Step
+	return isTorn(last) && last.FoundDirectory == "" && max(p.savedStep(), p.attempt.Resume.GetStep()) > 0 && p.savedStep() < last.Step
+}
+
+func isTorn(c *apiv1.Checkpoint) bool {
+	return c.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL && !c.Pruned
 }
 
 // leastFinalNaNLines is more than the one or two losses that an overflow costs a sound training.

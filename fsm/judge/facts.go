@@ -121,8 +121,9 @@ func (q *inquiry) takeIdle(t training, bad *process) {
 func (q *inquiry) isGivenUp(t training, bad *process) bool {
 	kind := bad.step.FirstError.GetKind()
 	mayBeCured := kind == apiv1.ErrorKind_ERROR_KIND_NODE || kind == apiv1.ErrorKind_ERROR_KIND_SERVICE
-	hasLoadedNaN := bad.hasDiverged() && bad.attempt != q.a // It has found nothing left to train.
-	if !trainings.HasSweep(q.v, q.a.JobId) || bad.ending.finding == policy.InterruptedRun || mayBeCured || hasLoadedNaN {
+	isTornInSight := func(c *apiv1.Checkpoint) bool { return isTorn(c) && c.AsidePath == "" }
+	hasLoadedBadSave := bad.attempt != q.a && (bad.hasDiverged() || slices.ContainsFunc(bad.saves, isTornInSight))
+	if !trainings.HasSweep(q.v, q.a.JobId) || bad.ending.finding == policy.InterruptedRun || mayBeCured || hasLoadedBadSave {
 		return false
 	}
 	reach := func(p *process) uint64 { return max(p.reached.GetLoggedStep(), p.savedStep()) }

@@ -256,7 +256,9 @@ func (h *history) gradeStaleness(base, later training, p *process) grade {
 		return unsupported
 	}
 	then := training(keep(base, func(own *process) bool { return own.precedes(p) }))
-	hasGoneOn := slices.ContainsFunc(base, func(own *process) bool { return p.precedes(own) && len(own.directories) > 0 })
+	hasGoneOn := slices.ContainsFunc(base, func(own *process) bool {
+		return p.precedes(own) && (len(own.directories) > 0 || own.reached != nil && later.hasSaved())
+	})
 	switch {
 	case hasGoneOn:
 		return proven

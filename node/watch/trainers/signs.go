@@ -87,8 +87,7 @@ func (w *Watch) extendTrail(s Steps, writers []*process) {
 		}
 		t = w.beginTrail(source, &trail{step: s.Step, began: s.Since, followsError: s.FollowsError})
 	}
-	// A single sign may be an older log, which says little of who writes the next.
-	if owner := t.findOwner(); owner == nil || t.signs == 1 && !owner.hasExited() {
+	if t.isInDoubt(s, writers) {
 		t.candidates = writers
 	}
 	t.narrow(writers)
@@ -100,6 +99,19 @@ func (w *Watch) extendTrail(s Steps, writers []*process) {
 		t.stretch = s.Stretch
 		t.signs++
 	}
+}
+
+// isInDoubt reports whether the trail's signs so far say little of who has written further steps.
+func (t *trail) isInDoubt(s Steps, writers []*process) bool {
+	owner := t.findOwner()
+	switch {
+	case owner == nil:
+		return true
+	case !owner.hasExited():
+		return t.signs == 1 // That may have been an older log.
+	}
+	wasHelper := slices.ContainsFunc(writers, func(p *process) bool { return p.isAncestorOf(owner) })
+	return wasHelper && owner.end.Before(s.Since) && !owner.hasFailed() && !owner.hasSaved()
 }
 
 // isEndedBy reports whether steps with their writers belong to another process than the trail's.

@@ -53,9 +53,11 @@ func (t *trail) listLikely() []*process {
 	if savers := keep(likely, (*process).hasSaved); len(savers) > 0 && t.save == "" {
 		likely = savers
 	}
-	// A data loader's workers write whenever their parent does.
+	// A data loader's workers write whenever their parent does. A shell writes only before and after the program that crashes.
 	likely = keep(likely, func(p *process) bool {
-		return !slices.ContainsFunc(likely, func(other *process) bool { return other.isAncestorOf(p) })
+		return !slices.ContainsFunc(likely, func(other *process) bool {
+			return other.isAncestorOf(p) && (!p.hasCrashed() || other.hasWrittenDuring(p))
+		})
 	})
 	return preferUsers(likely, path.Dir(t.save))
 }

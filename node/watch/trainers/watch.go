@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// The pause between samples doubles from the first to the longest, and begins anew at each exit, which the start of the
+	// The pause between samples grows from the first to the longest, and begins anew at each exit, which the start of the
 	// next training may follow.
 	firstPause, longestPause = 50 * time.Millisecond, time.Second
 	// costFactor keeps the samples of a job with many processes at 2 % of a core, unless that takes a pause of more than slowPause.
@@ -91,7 +91,7 @@ func (w *Watch) Run(ctx context.Context) {
 			w.Report(ctx)
 		}
 	})
-	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, longestPause) {
+	for pause := firstPause; ctx.Err() == nil; pause = min(pause+pause/3, longestPause) {
 		began := time.Now()
 		w.Sample()
 		least := max(firstPause, min(costFactor*time.Since(began), slowPause))
