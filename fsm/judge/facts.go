@@ -154,6 +154,9 @@ func (q *inquiry) hasError() bool {
 
 // findsLateError reports whether the output shows an error that no training has followed. Its process may have gone unseen.
 func (q *inquiry) findsLateError() bool {
+	if slices.ContainsFunc(slices.Collect(q.v.AttemptSteps(q.a.JobId, q.a.Number)), scripts.IsOutlivedGroup) {
+		return false // The script's output has that group's error.
+	}
 	script, lastStep := q.v.Step(q.a.JobId, q.a.Number, state.BatchStep), records.LastWorkStep(q.v, q.a.JobId, q.a.Number)
 	e := cmp.Or(lastStep.GetFirstError(), script.GetFirstError())
 	if len(q.latest) == 0 {

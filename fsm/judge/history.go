@@ -103,6 +103,7 @@ func (h *history) add(v *state.View, p *process) {
 	isUntaken := func(t training) bool { return t.last().attempt != p.attempt }
 	for _, isOwn := range []func(training) bool{
 		func(t training) bool { return t.savesWith(p) },
+		func(t training) bool { return h.hasReplica(t, p) },
 		func(t training) bool { return t.isOpen() && t.last().precedes(p) && t.isRetriedBy(p) },
 		func(t training) bool { return isUntaken(t) && len(p.directories) == 0 && t.isFollowedBy(p) },
 		// A restarted script comes to its first unfinished training, which may save in a new directory at each start.
@@ -189,7 +190,7 @@ func (t training) findUnrepaired(before *process) *process {
 	earlier := keep(t, func(p *process) bool { return before == nil || p.precedes(before) })
 	for _, p := range slices.Backward(earlier) {
 		repairs := func(later *process) bool {
-			return p.precedes(later) && (!p.hasDiverged() || later.attempt != p.attempt)
+			return (p.precedes(later) || later.standsInFor(p)) && (!p.hasDiverged() || later.attempt != p.attempt)
 		}
 		if p.ending.isBad() && !slices.ContainsFunc(earlier, repairs) {
 			return p

@@ -42,6 +42,9 @@ func Attempt(v *state.View, a *apiv1.Attempt) *logv1.JudgeAttempt {
 	case !a.AwaitsVerdict && q.isWasting() && r.name == "crashed":
 		q.follow(r, c)
 		c.End.Message += ", and the script went on to a later stage"
+	case !a.AwaitsVerdict && r.name == "crashed" && q.missesGroup():
+		q.follow(r, c)
+		c.End.Message += ", but its group exited with 0; with set -o pipefail, only that group would restart"
 	case !a.AwaitsVerdict && len(c.Divergences) == 0:
 		return nil
 	case !a.AwaitsVerdict:

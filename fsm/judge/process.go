@@ -29,6 +29,8 @@ type process struct {
 	step    *apiv1.Step
 	// record is that of the first node to report it. It is nil if only saves show the process.
 	record *apiv1.TrainingProcess
+	// srun numbers the srun of a replica group's step; it is 0 for any other step.
+	srun int
 	// from, lastSign and until are in nanoseconds.
 	from, lastSign, until int64
 	// exit is nil if it is unknown.
@@ -68,6 +70,10 @@ func listProcesses(v *state.View, a *apiv1.Attempt) (all []*process) {
 		all = addSave(all, a, steps, c)
 	}
 	slices.SortStableFunc(all, func(x, y *process) int { return cmp.Compare(x.from, y.from) })
+	sruns := scripts.NumberGroupSruns(v, a)
+	for _, p := range all {
+		p.srun = sruns[p.step.Id]
+	}
 	all = dropRelays(all)
 	for i, p := range all {
 		p.takeExitOfStep(!slices.ContainsFunc(all[i+1:], func(later *process) bool { return later.step == p.step }))
@@ -179,7 +185,7 @@ func dropRelays(all []*process) []*process {
 
 // relays reports whether a process without saves has shown nothing since another's end, and has outlived it or was stopped.
 func (p *process) relays(other *process) bool {
-	if p == other || len(p.directories) > 0 || !p.overlaps(other) || p.lastSign-readingPauseNs > other.until {
+	if p == other || p.isReplicaOf(other) || len(p.directories) > 0 || !p.overlaps(other) || p.lastSign-readingPauseNs > other.until {
 		return false
 	}
 	wasStopped := p.hasFailed() && !scripts.IsOtherError(p.exit) && len(other.directories) > 0

@@ -19,6 +19,9 @@ func listStrays(v *state.View, a *apiv1.Attempt, trained []*process) (strays []*
 		strays = append(strays, &process{attempt: a, step: step, record: r, from: from, until: until, ending: crash})
 	}
 	for s := range records.WithoutServices(v, v.AttemptSteps(a.JobId, a.Number)) {
+		if scripts.IsOutlivedGroup(s) {
+			continue
+		}
 		hasTrained := slices.ContainsFunc(trained, func(p *process) bool { return p.step == s })
 		if s.Id != state.BatchStep && !hasTrained && scripts.HasFailed(s) && (s.FirstError != nil || wasKilled(s)) {
 			add(s, nil, records.Nanos(s.StartTime), endOf(s))

@@ -15,7 +15,7 @@ func DecidesOutcome(spec *apiv1.JobSpec) bool {
 	return IsScript(spec) && policy.Acts(spec, policy.FailedStep)
 }
 
-// IsScript reports whether a job is a script whose steps may be trainings. Replica groups have diagnoses of their own.
+// IsScript reports whether a job is a script whose steps may be trainings of their own, unlike those of replica groups.
 func IsScript(spec *apiv1.JobSpec) bool {
 	return spec.Kind == apiv1.JobKind_JOB_KIND_BATCH && spec.Recovery.GetGroupSize() == 0
 }
@@ -45,4 +45,24 @@ func HasDroppedTrial(v *state.View, a *apiv1.Attempt) bool {
 		}
 	}
 	return false
+}
+
+// NumberGroupSruns returns, by step id, which srun of an attempt has created each step of a replica group. The first is 1.
+func NumberGroupSruns(v *state.View, a *apiv1.Attempt) map[uint32]int {
+	ofStep, ofGroup, latest := map[uint32]int{}, map[uint32]int{}, 0
+	for s := range v.AttemptSteps(a.JobId, a.Number) {
+		if group := s.Spec.GetGroup(); group != nil && s.Spec.Role == nil {
+			if group.Restarts == 0 && ofGroup[group.Index] == latest {
+				latest++
+			}
+			ofStep[s.Id], ofGroup[group.Index] = latest, latest
+		}
+	}
+	return ofStep
+}
+
+// IsOutlivedGroup reports whether a step is that of a failed replica group, which was restarted or stopped while the others went on.
+func IsOutlivedGroup(s *apiv1.Step) bool {
+	action := s.Diagnosis.GetAction()
+	return (action == records.ActionInPlace || action == records.ActionHold) && s.Spec.Role == nil
 }
