@@ -444,7 +444,8 @@ const (
 	Verdicts = 14
 	// LostLocalCheckpoints holds a job whose only checkpoint was on nodes that it has lost.
 	LostLocalCheckpoints = 14
-	// WatchedRoleStarts takes no sign of a failed trainer for one of the trainer that has restarted in its place.
+	// WatchedRoleStarts takes no sign of a failed trainer for one of the trainer that has restarted in its place, and no
+	// restarted replica group for a finished one.
 	WatchedRoleStarts = 14
 	// PreparedRestarts restarts the whole job in place of a trainer or a replica group that may load a bad save.
 	PreparedRestarts = 14

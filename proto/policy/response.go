@@ -17,10 +17,10 @@ func Observes(spec *apiv1.JobSpec) bool {
 // its saves. That changes nothing, so no rule turns it off.
 func Applies(spec *apiv1.JobSpec) bool { return spec.GetRecovery().GetAutoResume() || Observes(spec) }
 
-// IsJudged reports whether the leader judges the trainings of a job, which may be nil. Replica groups have diagnoses of their own,
-// and a job that was submitted below feature level 14 keeps the rules of its time.
+// IsJudged reports whether the leader judges the trainings of a job, which may be nil. A job that was submitted
+// below feature level 14 keeps the rules of its time.
 func IsJudged(spec *apiv1.JobSpec) bool {
-	isScript := spec.GetKind() == apiv1.JobKind_JOB_KIND_BATCH && spec.Recovery.GetGroupSize() == 0
+	isScript := spec.GetKind() == apiv1.JobKind_JOB_KIND_BATCH
 	return isScript && Applies(spec) && spec.Recovery.Trainings != apiv1.Trainings_TRAININGS_UNSPECIFIED
 }
 

@@ -39,6 +39,30 @@ func TestACrashedGroupRestartsAloneAndAHopelessOneStaysDown(t *testing.T) {
 	s.finish(id)
 }
 
+// replica trains to step 40, and group 0 saves. Group 1 is killed at step 15 of its first start.
+const replica = `#!/bin/bash
+for ((step = $(cat saved.$SLURM_JOB_ID || echo 0) + 1; step <= 40; step++)); do
+	echo "step: $step/40  loss: 2.5"; sleep 0.2
+	case $MUSTER_ATTEMPT.$MUSTER_GROUP.$MUSTER_GROUP_RESTARTS.$step in 1.1.0.15) kill -9 $$; esac
+	if ((MUSTER_GROUP == 0 && step % 10 == 0)); then
+		mkdir -p saves.$SLURM_JOB_ID; echo weights > saves.$SLURM_JOB_ID/$step
+		muster checkpoint commit saves.$SLURM_JOB_ID/$step --step $step; echo $step > saved.$SLURM_JOB_ID
+	fi
+done
+`
+
+func TestAGroupsTrainerThatIsKilledBehindAPipeIsNoSuccess(t *testing.T) {
+	s := startSite(t, 4)
+	program := s.Script("replica", replica)
+	for shell, want := range map[string]string{"bash": "was killed by signal 9", "bash -o pipefail": "attempt 1 of 1"} {
+		script := fmt.Sprintf("srun %s -c '%s | tee log.$MUSTER_GROUP'; echo done", shell, program)
+		id := s.submit(script, "-N3", "--group-size=1", "--auto-resume", "--progress-pattern=auto")
+		s.finish(id)
+		s.await(id, s.output("muster", "postmortem", id), want)
+		s.await(id, s.file("saved."+id), "40")
+	}
+}
+
 func TestAGroupThatCannotBeCompletedGivesUpItsNodes(t *testing.T) {
 	s := startSite(t, 17)
 	id := s.submit("srun "+s.rank, "-N15", "--group-size=5", "--spares=1")

@@ -213,7 +213,9 @@ func OfGroup(v *state.View, step *apiv1.Step, found *apiv1.Diagnosis) Case {
 		if otherGroup == nil || other.Id == step.Id {
 			continue
 		}
-		isUp[otherGroup.Index] = other.State == apiv1.StepState_STEP_STATE_COMPLETED || other.State == apiv1.StepState_STEP_STATE_RUNNING && !other.Ending
+		// A group that has completed cannot pass on its state, so this one would load a save, which it may just have torn.
+		hasFinished := other.State == apiv1.StepState_STEP_STATE_COMPLETED && !c.PreparesSaves
+		isUp[otherGroup.Index] = hasFinished || other.State == apiv1.StepState_STEP_STATE_RUNNING && !other.Ending
 		if other.Diagnosis.GetAction() == noAction {
 			continue
 		}

@@ -84,7 +84,7 @@ type Case struct {
 	Trial *apiv1.CheckpointTrial
 	// Older is the checkpoint before that one; nil if there is none.
 	Older *apiv1.Checkpoint
-	// IsGroup is set for a replica group, and OthersRun if another group runs or has completed.
+	// IsGroup is set for a replica group, and OthersRun if another group runs or, unless PreparesSaves, has completed.
 	IsGroup, OthersRun bool
 	// PreparesSaves is set for a replica group that has run, if a restart of its job would set the bad saves aside.
 	PreparesSaves bool

@@ -129,6 +129,8 @@ type Inspection struct {
 	Nodes, Unanswered int
 	// Steps are those that srun has created in the attempt.
 	Steps []*apiv1.Step
+	// AwaitsGroup is set if a replica group has restarted and shown no progress since. The training has not finished then.
+	AwaitsGroup bool
 	// Permit is asked whether a verdict ends the attempt.
 	Permit func(kind apiv1.FindingKind, evidence string) bool
 }
@@ -150,7 +152,8 @@ func (m *Machine) Judge(found Inspection) (verdict string) {
 	}
 	wasWarned := w.Phase == quiet
 	m.noteWork(found)
-	if m.hasFinished() || m.hasCompletedTraining(found.Steps) || m.hasOnlyServersLeft(found.Steps) {
+	seemsFinished := m.hasFinished() || m.hasCompletedTraining(found.Steps) || m.hasOnlyServersLeft(found.Steps)
+	if seemsFinished && !found.AwaitsGroup {
 		m.noteFinished(limits)
 		return ""
 	}

@@ -60,7 +60,8 @@ func ContinueUnfinished(tx txn.Tx, a *apiv1.Attempt, end Ending) (*apiv1.Attempt
 // step may not have reported, because srun hears of an exit before the controllers do.
 func MayHideFailure(v *state.View, job *apiv1.Job, a *apiv1.Attempt) bool {
 	isExpected := records.NoticeOf(a) != nil || a.Drill != nil || records.IsNearTimeLimit(a, v.Now())
-	isWatched := v.Level() >= level.Policies && policy.Watches(job.Spec, policy.FailedStep) && records.GroupSizeOf(job) == 0
+	isWatched := v.Level() >= level.Policies && policy.Watches(job.Spec, policy.FailedStep) &&
+		(records.GroupSizeOf(job) == 0 || policy.IsJudged(job.Spec))
 	return isWatched && a.State == records.AttemptRunning && !isExpected
 }
 

@@ -73,3 +73,10 @@ func reportsByGroup(v *state.View, step *apiv1.Step) bool {
 	}
 	return false
 }
+
+// awaitsRestartedGroup matters once the other groups have completed, because no report of theirs then shows that this one hangs.
+func awaitsRestartedGroup(v *state.View, a *apiv1.Attempt) bool {
+	isStarting := func(s *apiv1.Step) bool { return s.Spec.GetGroup().GetRestarts() > 0 && s.Progress == nil }
+	isWatched := v.Level() >= level.WatchedRoleStarts && records.GroupSizeOf(v.Job(a.JobId)) > 0
+	return isWatched && slices.ContainsFunc(slices.Collect(v.LiveSteps(a.JobId, a.Number)), isStarting)
+}

@@ -247,11 +247,12 @@ func (w *progressWatcher) conclude() {
 	watch, report := w.judge.Watch, hangs.Complete(w.m.View(), w.inspection)
 	isScript := func(step *apiv1.Step) bool { return step.Id == state.BatchStep }
 	verdict := w.judge.Judge(silence.Inspection{
-		LastSign:   report.LastTime.GetSeconds(),
-		Work:       watch.Answers,
-		Steps:      slices.DeleteFunc(slices.Collect(records.WithoutServices(w.m.View(), w.m.State.AttemptSteps(w.job.Id, w.attempt.Number))), isScript),
-		Nodes:      len(records.PresentNodes(w.attempt, w.attempt.Placement)),
-		Unanswered: len(report.Unanswered),
+		LastSign:    report.LastTime.GetSeconds(),
+		Work:        watch.Answers,
+		Steps:       slices.DeleteFunc(slices.Collect(records.WithoutServices(w.m.View(), w.m.State.AttemptSteps(w.job.Id, w.attempt.Number))), isScript),
+		Nodes:       len(records.PresentNodes(w.attempt, w.attempt.Placement)),
+		Unanswered:  len(report.Unanswered),
+		AwaitsGroup: awaitsRestartedGroup(w.m.View(), w.attempt),
 		Permit: func(kind apiv1.FindingKind, evidence string) (mayEnd bool) {
 			w.attempt, mayEnd = permit.Action(w.m.Tx, w.attempt, kind, evidence)
 			return mayEnd
