@@ -327,3 +327,67 @@ func TestOnlyAJobThatContinuesTheRunTakesItOver(t *testing.T) {
 		s.expect(name, []string{": " + c.want})
 	}
 }
+
+func TestTheStepsOfAnotherStageAreNotComparedWithTheCheckpoint(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		before string
+		first  uint64
+		want   string
+	}{
+		"one training starts over":       {"a 1-25 killed", 1, "did not resume from step 20"},
+		"the next stage had not saved":   {"a 1-40 ok, b 1-5 killed", 1, ""},
+		"the next stage had not started": {"a 1-40 ok, node dies", 1, ""},
+		"the first repeats its end":      {"a 1-45 ok, b 1-15 killed", 41, ""},
+	} {
+		s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false)
+		s.playAttempt(c.before)
+		s.beginAfterMoves()
+		if s.logSteps(c.first, c.first+1); !strings.Contains(warningsOf(s.attempt()), c.want) || c.want == "" && s.attempt().Warnings != nil {
+			t.Errorf("%s: the warning is %q", name, warningsOf(s.attempt()))
+		}
+	}
+}
+
+func TestAStageThatStartsOverOrLoadsARejectedSaveIsStillFound(t *testing.T) {
+	t.Parallel()
+	const crash = "a 1-40 ok, b 1-25 killed"
+	s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false)
+	s.playAttempt(crash)
+	s.begin()
+	if s.play("b 1-10 ok"); !strings.Contains(warningsOf(s.attempt()), "it then saved step 10") {
+		t.Errorf("without srun, the warning is %q", warningsOf(s.attempt()))
+	}
+
+	s = startJudged(t, apiv1.Trainings_TRAININGS_STAGES, true)
+	s.playAttempt(crash)
+	s.begin()
+	if s.logSteps(1); !strings.Contains(warningsOf(s.attempt()), "it then reported step 1") {
+		t.Errorf("with srun, the warning is %q", warningsOf(s.attempt()))
+	}
+
+	s = startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false)
+	s.play("a 1-40 ok")
+	s.play("b 1-25 ok")
+	s.tell(&apiv1.BadOutput{GoodStep: 15, Message: "NaN"})
+	s.playAttempt("")
+	s.begin()
+	if s.logSteps(21, 22); !strings.Contains(s.attempt().EndSentence, "step 20, which was rejected") {
+		t.Errorf("after a divergence, the attempt is %s", text(s.attempt()))
+	}
+}
+
+func TestAModuleThatIsMissingAfterTheTrainingBlamesNoNode(t *testing.T) {
+	t.Parallel()
+	s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false)
+	s.play("a 1-40/40 ok")
+	for range 2 {
+		s.endScript(&logv1.StepEnded{FirstError: s.raised("MISSING_PROGRAM"), FirstFailure: &apiv1.FailedTask{Code: 1}}, 1)
+		if s.judge(); s.fence.Attempt == 1 {
+			s.begin()
+		}
+	}
+	if d := s.attempt().Diagnosis; s.outcome() != "FAILED" || d.Failure != classUserCode || len(d.BlamedNodes) > 0 {
+		t.Errorf("the job is %s: %s", s.outcome(), text(d))
+	}
+}

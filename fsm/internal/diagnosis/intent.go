@@ -56,7 +56,10 @@ func (q *inquiry) mayEndInsteadOfHold() bool {
 
 // failsAsGate reports whether the script has failed twice in the same way, with nothing left to train.
 func (q *inquiry) failsAsGate() bool {
-	return (q.FailsAfterTraining || q.RepeatsFailedTrial) && q.Progress != Saved && q.mayBeVerdict() && q.mayEndInsteadOfHold()
+	// The training has found its own program and modules, so this one is not on storage that is away.
+	lacksProgram := q.Level >= level.Verdicts && q.FailsAfterTraining && q.Error.GetName() == "MISSING_PROGRAM"
+	isOwnError := q.mayBeVerdict() || lacksProgram
+	return (q.FailsAfterTraining || q.RepeatsFailedTrial) && q.Progress != Saved && isOwnError && q.mayEndInsteadOfHold()
 }
 
 func (q *inquiry) stopAtGate() {

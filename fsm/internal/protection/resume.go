@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/silence"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -130,5 +131,5 @@ func (e *evidence) runsOtherTraining(a *apiv1.Attempt) bool {
 			return true
 		}
 	}
-	return hasWarning(a, apiv1.AttemptWarning_KIND_SEVERAL_TRAININGS)
+	return hasWarning(a, apiv1.AttemptWarning_KIND_SEVERAL_TRAININGS) || trainings.MayBeginWithOther(e.view, a)
 }

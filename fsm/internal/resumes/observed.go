@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/checkpoint"
+	"github.com/muster-hpc/muster/fsm/internal/trainings"
 	"github.com/muster-hpc/muster/fsm/level"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -20,8 +21,9 @@ func CompareReported(v *state.View, a *apiv1.Attempt, steps []uint64) *apiv1.Att
 	if a.Number == 1 && a.Resume == nil || runsOtherTraining(v, a) {
 		return nil
 	}
-	named, first := cmp.Or(a.LocalResume, a.Resume), steps[0]
-	if first+1 < named.GetStep() && !goesOnByOtherCounter(v, a, named, first) { // Some count steps from 0, and saves from 1.
+	// Steps that may be another training's can show only that a bad save was loaded. CompareSaved finds a program that goes back.
+	named, first, mayBeOther := cmp.Or(a.LocalResume, a.Resume), steps[0], trainings.MayBeginWithOther(v, a)
+	if first+1 < named.GetStep() && !mayBeOther && !goesOnByOtherCounter(v, a, named, first) { // Some count steps from 0, and saves from 1.
 		return resumedEarlier("reported", first, named.Step)
 	}
 	if len(steps) < 2 || steps[1] <= first {
@@ -30,7 +32,8 @@ func CompareReported(v *state.View, a *apiv1.Attempt, steps []uint64) *apiv1.Att
 	// A program that reports every hundredth step has begun up to a hundred steps before its first report.
 	earliest := first - min(first, steps[1]-first)
 	isPassedOver := func(c *apiv1.Checkpoint) bool {
-		return c.Fence.GetAttempt() < a.Number && named.GetStep() < c.Step && c.Step <= earliest
+		mayBeOthersOwn := mayBeOther && mayBeSound(c) && !isSameSeries(c, named)
+		return c.Fence.GetAttempt() < a.Number && named.GetStep() < c.Step && c.Step <= earliest && !mayBeOthersOwn
 	}
 	before := v.Attempt(a.JobId, a.Number-1).GetFirstTrainingStep()
 	hasResumedByItself := named == nil && before > 0 && earliest >= before

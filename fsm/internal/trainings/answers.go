@@ -6,6 +6,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/internal/trainings/released"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/policy"
@@ -56,8 +57,7 @@ func MayBeTrial(v *state.View, c *apiv1.Checkpoint) bool {
 	if !isJudged(v, c.JobId) {
 		return released.MayBeTrial(v, c)
 	}
-	hasWritten := func(s *apiv1.Step) bool { return s.GetTrainingDirectory() == checkpoint.HashDirectory(c.Path) }
-	return HasSweep(v, c.JobId) && slices.ContainsFunc(slices.Collect(v.AttemptSteps(c.JobId, c.Fence.GetAttempt())), hasWritten)
+	return HasSweep(v, c.JobId) && hasSrun(v, c.JobId, c.Fence.GetAttempt(), c.Path)
 }
 
 // CannotBeToldApart reports whether an attempt's resume arguments may reach the wrong training.
@@ -75,6 +75,22 @@ func ResumesOtherTraining(v *state.View, a *apiv1.Attempt) bool {
 		return released.ResumesOtherTraining(v, a)
 	}
 	return a.Verdict.GetResumesFinished()
+}
+
+// MayBeginWithOther reports whether an attempt's first steps may be those of another training than the one that its resume point
+// is for. If that one has an srun to itself, GiveOwnCheckpoint tells them apart instead. It is false for a job that is not judged.
+func MayBeginWithOther(v *state.View, a *apiv1.Attempt) bool {
+	before := records.LastStartedBefore(v, a).GetVerdict()
+	if a.Resume == nil || !before.GetHasSeveral() && !before.GetHasFinished() {
+		return false
+	}
+	return before.SharesStep || a.Resume.Found || !hasSrun(v, a.JobId, a.Resume.Attempt, a.Resume.Path)
+}
+
+// hasSrun reports whether a verdict has found that an srun of an attempt has written a save.
+func hasSrun(v *state.View, job, attempt uint32, path string) bool {
+	hasWritten := func(s *apiv1.Step) bool { return s.GetTrainingDirectory() == checkpoint.HashDirectory(path) }
+	return slices.ContainsFunc(slices.Collect(v.AttemptSteps(job, attempt)), hasWritten)
 }
 
 // FindSuccessor returns the job that an attempt's script has submitted to continue its run after a failure; 0 if there is none.
