@@ -78,6 +78,9 @@ func (s *script) chooseFault() {
 		s.fault.step += 10 - s.fault.step%10
 	case "crash-at-exit":
 		s.fault.step = 40
+		if s.has("stops early") { // A restart that trains no further looks like one that a marker has cut short.
+			s.declare("responses: {failed-step: warn}")
+		}
 	case "nan":
 		if s.has("sweep") && s.has("no srun") && s.has("no directory") { // Muster can neither move its saves nor kill it alone.
 			s.declare(nansOnlyWarn)

@@ -126,7 +126,8 @@ func (t *trail) isDue(owner *process) bool {
 		return false
 	}
 	// Steps that come all at once may be an older log that somebody prints.
-	return t.signs > 1 || owner.hasSaved() || owner.hasCrashed() || t.step != environ.BatchStep && owner.parent == nil
+	hasLasted := t.signs > 1 && owner.end.Sub(owner.start) > slowPause
+	return hasLasted || owner.hasSaved() || owner.hasCrashed() || t.step != environ.BatchStep && owner.parent == nil
 }
 
 func keep(all []*process, isKept func(*process) bool) []*process {
