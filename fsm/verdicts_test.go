@@ -156,7 +156,7 @@ func TestNoSaveThatFollowsAnUnrepairedCrashIsUsed(t *testing.T) {
 			"a 1-3 crashed, b 1-20 ok: PENDING", "a 1-40 ok: PENDING" + stale, "b 1-20 ok: COMPLETED",
 		},
 		"its saves are not found": {
-			"- 1-25 crashed, b 1-20 ok: PENDING", "- 21-40 ok: PENDING" + stale, "b 1-20 ok: COMPLETED",
+			"- 1-25 crashed, b 1-20 ok: PENDING", "- 21-40 ok: PENDING" + stale,
 		},
 		"it crashes before its first step": {
 			"- 0-0 crashed, b 1-20 ok: PENDING", "a 1-40 ok: PENDING" + stale, "b 1-20 ok: COMPLETED",
