@@ -40,7 +40,8 @@ func (g *judgedGroups) start(index, restarts uint32) {
 	g.trainers[index] = &apiv1.TrainingProcess{Id: uint64(g.processes), Pid: g.processes, StepId: g.steps[index].Id, StartTime: g.stamp()}
 }
 
-// play takes "srun", "saves DIRECTORY STEP", "restarts GROUP", or "END GROUP [STEP[/TOTAL]]". A pipe hides the end "killed" from srun.
+// play takes "srun", "requeue", "saves DIRECTORY STEP", "restarts GROUP", or "END GROUP [STEP[/TOTAL]]". Only the end "crashed"
+// fails the group's step.
 func (g *judgedGroups) play(event string) {
 	var verb, subject string
 	var last, total uint64
@@ -55,6 +56,8 @@ func (g *judgedGroups) play(event string) {
 		g.trainers[0].Directory = checkpoint.HashDirectory("/out/" + subject + "/any")
 		g.tell(g.trainers[0])
 		g.save("/out/"+subject, last)
+	case "requeue":
+		g.requeueItself()
 	case "restarts":
 		index := uint32(subject[0] - '0')
 		g.start(index, g.steps[index].Spec.Group.Restarts+1)
@@ -157,6 +160,14 @@ func TestAGroupDoesNotRestartAloneFromASaveThatItMayHaveTorn(t *testing.T) {
 		if d := g.check().Step(g.job, 1, 0).Diagnosis; d.GetAction() != want {
 			t.Errorf("after %s the diagnosis is %s", events, text(d))
 		}
+	}
+}
+
+func TestGroupsThatCrashAreDiagnosedAlthoughTheirScriptRequeuesTheJob(t *testing.T) {
+	t.Parallel()
+	g := startJudgedGroups(t)
+	if g.playAttempt("crashed 0, crashed 1, crashed 2, requeue"); g.attempt().Diagnosis.GetFailure() != classUserCode {
+		t.Errorf("the attempt is %s", text(g.attempt()))
 	}
 }
 

@@ -346,6 +346,9 @@ func TestTheStepsOfAnotherStageAreNotComparedWithTheCheckpoint(t *testing.T) {
 		if s.logSteps(c.first, c.first+1); !strings.Contains(warningsOf(s.attempt()), c.want) || c.want == "" && s.attempt().Warnings != nil {
 			t.Errorf("%s: the warning is %q", name, warningsOf(s.attempt()))
 		}
+		if s.save("/out/b", 20); c.want == "" && strings.Contains(text(s.protection()), "but next saved") {
+			t.Errorf("%s: the protection is %s", name, text(s.protection()))
+		}
 	}
 }
 
