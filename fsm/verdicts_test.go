@@ -78,6 +78,8 @@ func (s *judgedRun) playAttempt(processes string) {
 		case "error":
 			end.FirstError = s.raised("BUG")
 			end.FirstError.EndsOutput = true
+		case "a printed error":
+			end.FirstError = s.raised("PROBE")
 		case "node dies":
 			s.must(member, &logv1.EndAttempt{JobId: s.job, Fence: s.fence, Failure: records.ClassHardware})
 		default:
@@ -135,6 +137,7 @@ func TestAJobCompletesOnlyIfItsTrainingHasEndedWell(t *testing.T) {
 		"an unknown exit without a total":   {"a 1-25 unknown: COMPLETED"},
 		"an unknown exit before its total":  {"a 1-25/40 unknown: PENDING", "a 21-40/40 unknown: COMPLETED"},
 		"it then crashes while it loads":    {"a 1-20 killed: PENDING", "error: PENDING", "error: PENDING", "a 21-40 ok: COMPLETED"},
+		"a probe's error, and then nothing": {"a 1-25 killed: PENDING", "a printed error: PENDING", "a printed error: HELD"},
 		"a marker then skips it":            {"a 1-25 killed: PENDING", ": HELD"},
 		"a marker after no save at all":     {"a 1-3 killed: PENDING", ": HELD"},
 		"a crash before any training":       {"error: PENDING", "error: HELD"},

@@ -55,6 +55,9 @@ func inquire(v *state.View, a *apiv1.Attempt, heeds func(apiv1.FindingKind) bool
 			q.wasInterrupted, q.culprit = true, idle
 		}
 	}
+	q.isErrorUnproven = len(q.strays) == 0 && !slices.ContainsFunc(q.listUnexplained(), func(s *apiv1.Step) bool {
+		return s.FirstError.GetEndsOutput() || s.Id != state.BatchStep && (s.FirstError != nil || scripts.HasFailed(s))
+	})
 	q.endsInError = len(q.givenUp) == 0 && q.findsLateError()
 	q.hasStray = len(q.givenUp) == 0 && len(q.strays) > 0 && (q.hasTrained || q.declaresSaves())
 	isFree := func(later *apiv1.Job) bool { return len(later.Spec.Dependencies) == 0 && q.isContinuedBy(later) }

@@ -171,7 +171,12 @@ func (t training) total() uint64 {
 
 // isFollowedBy reports whether a process has taken up the training's steps, instead of beginning anew.
 func (t training) isFollowedBy(p *process) bool {
-	saved := t.highest((*process).savedStep)
+	saved := t.highest(func(own *process) uint64 { // What a verdict has set aside since must not change this answer.
+		if len(own.saves) == 0 || own.ending.isBad() {
+			return own.savedStep()
+		}
+		return own.saves[len(own.saves)-1].Step
+	})
 	if p.reached == nil && len(p.saves) > 0 {
 		return saved > 0 && p.saves[0].Step > saved
 	}

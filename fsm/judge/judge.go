@@ -184,13 +184,13 @@ func (q *inquiry) listStaleSaves() (stale []*apiv1.Checkpoint) {
 func (q *inquiry) describeUnmovable() string {
 	const cause = "held: its script went on to a later stage although a training had not finished"
 	job := q.a.JobId
-	for _, p := range keep(q.latest, func(p *process) bool { return p.stale >= declared && len(p.saves) > 0 }) {
-		if p.saves[0].FoundDirectory != "" {
+	for _, p := range keep(slices.Concat(q.trainings...), func(p *process) bool { return p.stale >= declared && len(p.saves) > 0 }) {
+		if last := p.saves[len(p.saves)-1]; last.FoundDirectory != "" && (p.attempt == q.a || !last.Pruned) {
 			return fmt.Sprintf("%s, and Muster moves no files without --checkpoint-dir; run: muster restart %d --now %s "+
 				"(to set that stage's saves aside)%s", cause, job, checkpoint.DeclaringOptions(q.v.Ledger(job)), q.hint())
 		}
 		// A program that keeps only one save here may have a backup or an upload of the one before.
-		if kept := keep(p.saves, func(c *apiv1.Checkpoint) bool { return !c.Pruned }); len(kept) <= 1 && p.first == 0 {
+		if kept := keep(p.saves, func(c *apiv1.Checkpoint) bool { return !c.Pruned }); len(kept) <= 1 && p.first == 0 && p.attempt == q.a {
 			return fmt.Sprintf("%s; remove that stage's saves and their copies (muster checkpoint list %d shows them as skipped), "+
 				"and run: muster release %[2]d%s", cause, job, q.hint())
 		}

@@ -190,7 +190,8 @@ func (p *process) relays(other *process) bool {
 	}
 	wasStopped := p.hasFailed() && !scripts.IsOtherError(p.exit) && len(other.directories) > 0
 	hasSameSteps := other.reached == nil || other.reached.LoggedStep >= p.reached.GetLoggedStep()
-	return wasStopped || p.until > other.until && hasSameSteps
+	hasOutlived := p.until > other.until && (!p.hasFailed() || p.until-exitSlackNs > other.until) // Exits are noticed in any order.
+	return wasStopped || hasOutlived && hasSameSteps
 }
 
 // takeExitOfStep completes a process's exit by that of its tasks. Those of an srun speak for its last training.

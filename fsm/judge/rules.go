@@ -17,6 +17,8 @@ type facts struct {
 	hasStaleSaves bool
 	// These are about a training that an earlier attempt has left unfinished, and this one has not run anew.
 	hasFailedAtStart, hasCloseCall, hasLoadedNaN, wasSkipped bool
+	// isErrorUnproven is set if only the middle of the script's output shows such a failure, as it does for a harmless probe.
+	isErrorUnproven bool
 	// endsInError is set if something has crashed that no process is known for, after the last training if hasTrained.
 	endsInError, hasTrained bool
 	// hasStray is set if a process or an srun has crashed that is not known to train.
@@ -43,6 +45,7 @@ const (
 // The names of the rules that cost one restart, which the next verdict must recognise.
 const (
 	doubtfulRetry = "doubtful-retry"
+	failedAtStart = "failed-at-start"
 	tornSave      = "torn-save"
 	strayCrash    = "stray-crash"
 )
@@ -72,7 +75,9 @@ var rules = []rule{
 	{"handed-over", func(f facts) bool { return f.hasSuccessor }, 0, complete, ""},
 	{"crashed", func(f facts) bool { return f.hasCrashed }, policy.FailedStep, fail, ""},
 	{"interrupted", func(f facts) bool { return f.wasInterrupted }, policy.InterruptedRun, resume, ""},
-	{"failed-at-start", func(f facts) bool { return f.hasFailedAtStart }, policy.FailedStep, fail,
+	{"failed-at-start-again", func(f facts) bool { return f.hasFailedAtStart && f.isErrorUnproven && f.lastRule == failedAtStart },
+		policy.FailedStep, hold, "its script has printed an error, and has not gone on with an unfinished training"},
+	{failedAtStart, func(f facts) bool { return f.hasFailedAtStart }, policy.FailedStep, fail,
 		"the script exited with 0 after an error, and has not gone on with an unfinished training"},
 	{"skipped", func(f facts) bool { return f.wasSkipped }, policy.LoadedBadSave, hold,
 		"its script has skipped a training that was unfinished or had to begin anew; remove any file that marks it as done"},

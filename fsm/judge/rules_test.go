@@ -54,7 +54,7 @@ func TestTheRulesHoldForAllFacts(t *testing.T) {
 	var f facts
 	flags := []*bool{
 		&f.hasDiverged, &f.hasCrashed, &f.wasInterrupted, &f.hasTornSave, &f.mayBeRetried, &f.hasStaleSaves, &f.hasFailedAtStart,
-		&f.hasCloseCall, &f.hasLoadedNaN, &f.wasSkipped, &f.endsInError, &f.hasTrained, &f.hasStray, &f.hasSuccessor,
+		&f.hasCloseCall, &f.hasLoadedNaN, &f.wasSkipped, &f.endsInError, &f.hasTrained, &f.hasStray, &f.hasSuccessor, &f.isErrorUnproven,
 	}
 	expectAllFlags[facts](t, flags)
 	always, never := func(apiv1.FindingKind) bool { return true }, func(apiv1.FindingKind) bool { return false }
@@ -73,7 +73,7 @@ func TestTheRulesHoldForAllFacts(t *testing.T) {
 				t.Errorf("%+v completes", f)
 			case r.action != complete && !isSpoiled && (f.hasSuccessor || !isUnfinished && !f.endsInError && !f.hasStray):
 				t.Errorf("%+v does not complete, by the rule %s", f, r.name)
-			case r.name == f.lastRule && (r.name == strayCrash || r.name == doubtfulRetry):
+			case r.name == f.lastRule && (r.name == strayCrash || r.name == doubtfulRetry || r.name == failedAtStart && f.isErrorUnproven):
 				t.Errorf("%+v: the inference %s costs a second restart", f, r.name)
 			}
 		})

@@ -155,8 +155,8 @@ func holds(dir fs.FS, e entry) bool {
 	return bytes.Contains(data, []byte(e.content))
 }
 
-// varying matches numbers, the text that depends on timing, and what --checkpoint-dir adds to the announcement of any restart.
-var varying = regexp.MustCompile(`\d+|srun: (Job \d+ step creation|Step created).*\n|Terminated\n|\+ sleep 600\n` +
+// varying matches numbers, names of jobs, the text that depends on timing, and what --checkpoint-dir adds to the announcement of any restart.
+var varying = regexp.MustCompile(`--role=\S+|\d+|srun: (Job \d+ step creation|Step created).*\n|Terminated\n|\+ sleep 600\n` +
 	`|; it (resumes from|requeued itself soon) .*`)
 
 func readTraces(dir fs.FS) []string {

@@ -31,6 +31,8 @@ type expectation struct {
 	stuck string
 	// mayTryOlder is set if a training keeps crashing, and no step shows that it has loaded its newest save.
 	mayTryOlder bool
+	// overwritesOtherJob is set if the program begins anew over an earlier job's save, in a directory that neither has declared.
+	overwritesOtherJob bool
 }
 
 // These are the only excuses for a false success. None excuses a lost save.
@@ -48,6 +50,7 @@ func (s *script) expect(right map[string]string, f fault, policy string) expecta
 	e := expectation{right: right, sound: s.soundTrainings, excuse: s.findExcuse(f, policy), mayDropTrial: s.isDeclaredSweep() && outlivesTrial}
 	e.mustStop = s.has("undeclared") && s.has("oversized trial") && !s.hidesDeaths()
 	e.mayTryOlder = s.logFormat == unrecognisedFormat && (s.has("oversized trial") || f.kind == "lasting-crash")
+	e.overwritesOtherJob = f.kind == "resubmit" && s.has("ignores its saves") && s.has("no directory")
 	switch f.kind {
 	case "nan":
 		if s.hidesSaveAfter(f) {
@@ -125,7 +128,7 @@ func (o outcome) hasUploadedNaN(training string) bool {
 // findViolations says which rules a run with --auto-resume has broken.
 func findViolations(o outcome, e expectation) []string {
 	violations := slices.DeleteFunc(slices.Clone(o.harms), func(harm string) bool {
-		return e.mayTryOlder && strings.Contains(harm, " resumed from step 10,")
+		return e.mayTryOlder && strings.Contains(harm, " resumed from step 10,") || e.overwritesOtherJob && strings.Contains(harm, " has lost ")
 	})
 	if e.excuse != "" {
 		return violations

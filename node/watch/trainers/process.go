@@ -164,7 +164,14 @@ func (p *process) hasCrashed() bool {
 	if !p.hasFailed() || slices.Contains([]unix.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGPIPE, unix.SIGTERM}, p.status.Signal()) {
 		return false
 	}
-	return p.parent == nil || p.parent.wasAliveSince(p.end)
+	return p.parent == nil || p.parent.wasAliveSince(p.end) && p.findTask().wasAliveSince(p.end)
+}
+
+func (p *process) findTask() *process {
+	for p.parent != nil {
+		p = p.parent
+	}
+	return p
 }
 
 func (p *process) isAncestorOf(other *process) bool {

@@ -79,7 +79,7 @@ func (w *Watch) extendTrail(s Steps, writers []*process) {
 	source := fmt.Sprint(s.Step, s.Path)
 	t := w.open[source]
 	if t == nil || t.isEndedBy(s, writers) {
-		if t != nil && s.HasFallen && t.signs == 1 && t.reported == nil {
+		if t != nil && s.HasFallen {
 			w.yieldTrail(t, writers)
 		}
 		if t != nil { // Those that have left the old trail have left none since.
@@ -129,16 +129,16 @@ func (t *trail) isEndedBy(s Steps, writers []*process) bool {
 	return owner.end.Before(s.Since) && slices.ContainsFunc(writers, isNewer)
 }
 
-// yieldTrail is for steps that were read at once, and that lower ones follow. Whoever goes on with those has not left them. If
-// nobody else can have, they are an older log, or one of the many pieces of a log that two processes share.
+// yieldTrail is for steps that lower ones follow. Whoever goes on with those has not left them. If nobody else can have, and they
+// were read at once, they are an older log, or one of the many pieces of a log that two processes share.
 func (w *Watch) yieldTrail(t *trail, followers []*process) {
-	t.candidates = keep(t.candidates, func(p *process) bool {
+	earlier := keep(t.candidates, func(p *process) bool {
 		isOutlived := func(other *process) bool {
 			return other != p && other.wasAliveSince(p.end) && !other.isAncestorOf(p) && !p.isAncestorOf(other)
 		}
 		return p.hasExited() && slices.ContainsFunc(followers, isOutlived)
 	})
-	if len(t.candidates) == 0 {
+	if t.narrow(earlier); len(earlier) == 0 && t.signs == 1 && t.reported == nil {
 		w.trails = slices.DeleteFunc(w.trails, func(old *trail) bool { return old == t })
 	}
 }

@@ -56,7 +56,7 @@ func (t *trail) listLikely() []*process {
 	// A data loader's workers write whenever their parent does. A shell writes only before and after the program that crashes.
 	likely = keep(likely, func(p *process) bool {
 		return !slices.ContainsFunc(likely, func(other *process) bool {
-			return other.isAncestorOf(p) && (!p.hasCrashed() || other.hasWrittenDuring(p))
+			return other.isAncestorOf(p) && !other.captures(p) && (!p.hasCrashed() || other.hasWrittenDuring(p))
 		})
 	})
 	return preferUsers(likely, path.Dir(t.save))
