@@ -164,7 +164,12 @@ func (p *process) hasCrashed() bool {
 	if !p.hasFailed() || slices.Contains([]unix.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGPIPE, unix.SIGTERM}, p.status.Signal()) {
 		return false
 	}
-	return p.parent == nil || p.parent.wasAliveSince(p.end) && p.findTask().wasAliveSince(p.end)
+	return p.parent == nil || p.parent.hasOutlived(p) && p.findTask().hasOutlived(p)
+}
+
+// hasOutlived allows for a shell that exits with its last command, because two such exits are noticed in any order.
+func (p *process) hasOutlived(child *process) bool {
+	return p.wasAliveSince(child.end) || child.end.Sub(p.end) < exitSlack && !p.hasWrittenDuring(child)
 }
 
 func (p *process) findTask() *process {

@@ -166,7 +166,7 @@ func TestOnlyTheProcessesThatTrainOrCrashAreReported(t *testing.T) {
 		`$train a 9 kill >/dev/null; $train b 30 0`:           {"a": "0:9", "b": "0:0"},
 		`$train a 9 kill & $train b 40 0; wait`:               {"a": "0:9", "b": "0:0"},
 		`$train a 20 0 & $train b 29 1; wait`:                 {"a": "0:0", "b": "1:0"},
-		`echo config; $train a 5 kill; exit 0`:                {"a": "0:9"},
+		`echo config; $train a 9 kill; exit 0`:                {"a": "0:9"},
 		`seq -f 'step %g/40 loss 2' 30; sleep 0.5; false`:     {},
 		`sh -c 'sleep 0.3; exit 1'; $train a 30 0; sleep 0.1`: {"a": "0:0"},
 	} {
