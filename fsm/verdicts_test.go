@@ -158,6 +158,9 @@ func TestNoSaveThatFollowsAnUnrepairedCrashIsUsed(t *testing.T) {
 		"it crashes before its first save": {
 			"a 1-3 crashed, b 1-20 ok: PENDING", "a 1-40 ok: PENDING" + stale, "b 1-20 ok: COMPLETED",
 		},
+		"a probe always crashes, and saves nothing": {
+			"- 1-3 crashed, - 1-5 ok, b 1-20 ok: PENDING", "- 1-3 crashed, - 1-5 ok: HELD",
+		},
 		"its saves are not found": {
 			"- 1-25 crashed, b 1-20 ok: PENDING", "- 21-40 ok: PENDING" + stale,
 		},

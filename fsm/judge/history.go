@@ -186,8 +186,9 @@ func (t training) isFollowedBy(p *process) bool {
 
 // isRetriedBy is for a later process that shares no directory with the training.
 func (t training) isRetriedBy(p *process) bool {
-	role, own := p.step.Spec.Role, t.last().step.Spec.Role
-	isRestartedRole := role != nil && own != nil && *role == *own
+	role, before := p.step.Spec.Role, t.last().step
+	hasLostStep := before != p.step && before.State != apiv1.StepState_STEP_STATE_COMPLETED
+	isRestartedRole := role != nil && before.Spec.Role != nil && *role == *before.Spec.Role && hasLostStep
 	hasSameTotal := t.total() == p.reached.GetTotalSteps() && (t.total() > 0 || len(p.directories) == 0 || !t.hasSaved())
 	return isRestartedRole || t.isFollowedBy(p) && hasSameTotal
 }
@@ -263,7 +264,8 @@ func (h *history) gradeStaleness(base, later training, p *process) grade {
 	}
 	then := training(keep(base, func(own *process) bool { return own.precedes(p) }))
 	hasGoneOn := slices.ContainsFunc(base, func(own *process) bool {
-		return p.precedes(own) && (len(own.directories) > 0 || own.reached != nil && later.hasSaved())
+		hasGotFurther := !own.ending.isBad() && own.reached.GetLoggedStep() > bad.reached.GetLoggedStep()
+		return p.precedes(own) && (len(own.directories) > 0 || hasGotFurther && later.hasSaved())
 	})
 	switch {
 	case hasGoneOn:

@@ -113,5 +113,5 @@ func (e *evidence) readsOutput() bool {
 	if pattern := e.job.Spec.Recovery.GetHang().GetProgressPattern(); pattern != "" {
 		return pattern != "none"
 	}
-	return policy.Applies(e.job.Spec) && e.job.Spec.Recovery.GroupSize == 0
+	return policy.Applies(e.job.Spec) && (e.job.Spec.Recovery.GroupSize == 0 || policy.IsJudged(e.job.Spec))
 }

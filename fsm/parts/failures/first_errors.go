@@ -8,12 +8,16 @@ import (
 	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/policy"
 )
 
 // This file records the first error of a program, and what it says about nodes.
 
-const uncaughtErrorMessage = "the script exited with 0, but its output ends in an uncaught error, which muster postmortem shows; " +
-	"to have such a crash restarted, begin the script with: set -eo pipefail"
+const (
+	uncaughtErrorMessage = "the script exited with 0, but its output ends in an uncaught error, which muster postmortem shows"
+	// uncaughtErrorRemedy is not for a job that the leader judges, which has had its restart.
+	uncaughtErrorRemedy = "; to have such a crash restarted, begin the script with: set -eo pipefail"
+)
 
 // recordFirstError is for an attempt whose nodes have reported, or will not. It returns the attempt.
 func (m *Manager) recordFirstError(a *apiv1.Attempt) *apiv1.Attempt {
@@ -33,10 +37,14 @@ func (m *Manager) concludeFirstError(a *apiv1.Attempt) *apiv1.Attempt {
 	m.reportNodeError(a)
 	// A handler can print the same traceback, so the text alone does not fail a job.
 	isSilentCrash := a.FirstError != nil && !a.FirstError.TaskFailed && a.FinalState == records.JobCompleted
-	if isSilentCrash && scripts.DecidesOutcome(m.State.Job(a.JobId).Spec) {
-		return m.Notices.Warn(a, apiv1.AttemptWarning_KIND_UNCAUGHT_ERROR, uncaughtErrorMessage)
+	spec, message := m.State.Job(a.JobId).Spec, uncaughtErrorMessage
+	if !isSilentCrash || !scripts.DecidesOutcome(spec) {
+		return a
 	}
-	return a
+	if !policy.IsJudged(spec) {
+		message += uncaughtErrorRemedy
+	}
+	return m.Notices.Warn(a, apiv1.AttemptWarning_KIND_UNCAUGHT_ERROR, message)
 }
 
 // reportNodeError is for an attempt whose class is final. Its output adds nothing if a node has provably failed.

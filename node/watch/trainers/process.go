@@ -49,6 +49,8 @@ type process struct {
 	parent *process
 	// end is zero while it runs.
 	start, end time.Time
+	// turn is the end of the last training that it has run as a child before its own; zero if there was none.
+	turn time.Time
 	// handle is nil once status is final. That stays nil if it is unknown.
 	handle *exits.Process
 	status *unix.WaitStatus

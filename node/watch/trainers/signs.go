@@ -85,7 +85,7 @@ func (w *Watch) extendTrail(s Steps, writers []*process) {
 		if t != nil { // Those that have left the old trail have left none since.
 			writers = keep(writers, func(p *process) bool { return !p.hasExited() || !slices.Contains(t.candidates, p) })
 		}
-		t = w.beginTrail(source, &trail{step: s.Step, began: s.Since, followsError: s.FollowsError})
+		t = w.beginTrail(source, &trail{step: s.Step, began: s.Since, shownBy: clustertime.Now(), followsError: s.FollowsError})
 	}
 	if t.isInDoubt(s, writers) {
 		t.candidates = writers
@@ -188,7 +188,7 @@ func (w *Watch) NoteSave(save *apiv1.Checkpoint) {
 			return
 		}
 		likelier := keep(uncounted, func(p *process) bool { return preferUsers(append(writers, p), source)[0] == p })
-		t = w.beginTrail(source, &trail{candidates: append(likelier, writers...), began: first, save: save.Path})
+		t = w.beginTrail(source, &trail{candidates: append(likelier, writers...), began: first, shownBy: last, save: save.Path})
 	}
 	t.narrow(append(uncounted, writers...))
 	if t.signs == 0 || t.findOwner().hasExited() { // A running process is reported only once.

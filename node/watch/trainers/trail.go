@@ -1,6 +1,7 @@
 package trainers
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"time"
@@ -20,8 +21,8 @@ type trail struct {
 	// candidates are the processes that have written at each of its signs.
 	candidates []*process
 	signs      int
-	// began is the earliest time of its first sign, and lastSign that of its last.
-	began, lastSign time.Time
+	// began is the earliest time of its first sign, and lastSign that of its last. shownBy is the latest time of its first.
+	began, lastSign, shownBy time.Time
 	// save is the path of one of its saves. It is empty for a trail of steps, and stretch is for one of saves.
 	save         string
 	stretch      trainlog.Stretch
@@ -84,6 +85,28 @@ func compareBools(a, b bool) int {
 	return 1
 }
 
+// noteTurns finds the processes that have run other trainings before their own, and so are older than it is. A shell that
+// turns into its last command is one. w.mu is held.
+func (w *Watch) noteTurns() {
+	firstSigns := map[*process]time.Time{}
+	for _, t := range w.trails {
+		if owner := t.findOwner(); owner != nil && (firstSigns[owner].IsZero() || t.shownBy.Before(firstSigns[owner])) {
+			firstSigns[owner] = t.shownBy
+		}
+	}
+	for _, child := range w.all {
+		_, hasTrained := firstSigns[child]
+		if !child.hasExited() || !hasTrained && !child.hasCrashed() {
+			continue
+		}
+		for p := child.parent; p != nil; p = p.parent {
+			if child.end.Before(firstSigns[p]) && child.end.After(p.turn) {
+				p.turn = child.end
+			}
+		}
+	}
+}
+
 // describe returns nil if the trail proves nothing, or if its end is still to come and the controllers need not know of it. Of
 // a process that started before since, only an earlier agent has seen the first steps.
 func (t *trail) describe(since time.Time) *apiv1.TrainingProcess {
@@ -104,7 +127,7 @@ func (t *trail) describe(since time.Time) *apiv1.TrainingProcess {
 		return record
 	}
 	record.StepId, record.Pid, record.IsTask = owner.step, uint32(owner.PID), owner.parent == nil
-	record.StartTime = timestamppb.New(owner.start)
+	record.StartTime = timestamppb.New(cmp.Or(owner.turn, owner.start))
 	if owner.start.After(since) {
 		record.FirstStep = t.stretch.First
 	}

@@ -186,11 +186,12 @@ func (w *Watch) record(readings map[int]reading) {
 		}
 	}
 	for pid, r := range readings {
+		since := w.sampledAt
 		if w.running[pid] == nil {
-			w.running[pid] = w.follow(r, now)
-			born = append(born, w.running[pid])
+			p := w.follow(r, now)
+			w.running[pid], born, since = p, append(born, p), p.start
 		}
-		w.running[pid].update(r, w.sampledAt, now)
+		w.running[pid].update(r, since, now)
 	}
 	for _, p := range born {
 		p.parent = w.running[p.Parent]
@@ -281,6 +282,7 @@ func (w *Watch) Report(ctx context.Context) {
 	defer w.reporting.Unlock()
 	var changed []*apiv1.TrainingProcess
 	w.mu.Lock()
+	w.noteTurns()
 	for _, t := range w.trails {
 		if record := t.describe(w.began.Add(-startLag)); record != nil && !proto.Equal(record, t.reported) {
 			t.reported, changed = record, append(changed, record)

@@ -90,8 +90,8 @@ func listDescendants(root int) []int {
 	return pids
 }
 
-// observe returns how the processes of a script have ended that are reported as training, and their highest steps, by their names.
-func observe(t *testing.T, script string) (ends map[string]string, reached map[string]uint64) {
+// observe returns how the processes of a script have ended that are reported as training, and their furthest records, by their names.
+func observe(t *testing.T, script string) (ends map[string]string, furthest map[string]*apiv1.TrainingProcess) {
 	patterns, err := trainlog.Compile("auto", "")
 	self, selfErr := os.Executable()
 	if err := errors.Join(err, selfErr); err != nil {
@@ -137,18 +137,28 @@ func observe(t *testing.T, script string) (ends map[string]string, reached map[s
 		pid, _ := os.ReadFile(file)
 		names[string(pid)] = strings.TrimSuffix(filepath.Base(file), ".pid")
 	}
-	ends, reached = map[string]string{}, map[string]uint64{}
+	ends, furthest = map[string]string{}, map[string]*apiv1.TrainingProcess{}
 	for _, p := range s.records {
 		name := cmp.Or(names[fmt.Sprint(p.Pid)], "another")
-		ends[name], reached[name] = fmt.Sprintf("%d:%d", p.Exit.GetCode(), p.Exit.GetSignal()), max(reached[name], p.Reached.GetLoggedStep())
+		ends[name] = fmt.Sprintf("%d:%d", p.Exit.GetCode(), p.Exit.GetSignal())
+		if p.Reached.GetLoggedStep() >= furthest[name].GetReached().GetLoggedStep() {
+			furthest[name] = p
+		}
 	}
-	return ends, reached
+	return ends, furthest
 }
 
 func TestAnOlderLogIsNotTakenForTheStepsOfTheNextProcess(t *testing.T) {
-	_, reached := observe(t, `seq -f 'step %g/40 loss 2' 39; $train a 20 0`)
-	if want := map[string]uint64{"a": 20}; !maps.Equal(reached, want) {
-		t.Errorf("the processes have reached %v, want %v", reached, want)
+	_, records := observe(t, `seq -f 'step %g/40 loss 2' 39; $train a 20 0`)
+	if len(records) != 1 || records["a"].GetReached().GetLoggedStep() != 20 {
+		t.Errorf("the records are %v, want one that ends at step 20", records)
+	}
+}
+
+func TestAShellThatTurnsIntoATrainingFollowsThoseThatItHasRun(t *testing.T) {
+	_, records := observe(t, `($train a 25 1; exec $train b 30 0)`)
+	if a, b := records["a"], records["b"]; a == nil || b.GetStartTime().AsTime().Before(a.EndTime.AsTime()) {
+		t.Errorf("the second training does not follow the first: %v", records)
 	}
 }
 

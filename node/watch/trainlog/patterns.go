@@ -26,7 +26,7 @@ var patternNames = setOf("megatron torchtitan hf olmo")
 func CompileFor(spec *apiv1.JobSpec) (Patterns, error) {
 	hang := spec.GetRecovery().GetHang()
 	progress := hang.GetProgressPattern()
-	if progress == "" && policy.Applies(spec) && spec.GetRecovery().GetGroupSize() == 0 {
+	if progress == "" && policy.Applies(spec) && (spec.GetRecovery().GetGroupSize() == 0 || policy.IsJudged(spec)) {
 		progress = "auto"
 	}
 	return Compile(progress, hang.GetFailurePattern())
