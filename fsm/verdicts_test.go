@@ -158,6 +158,7 @@ func TestNoSaveThatFollowsAnUnrepairedCrashIsUsed(t *testing.T) {
 		"it crashes before its first save": {
 			"a 1-3 crashed, b 1-20 ok: PENDING", "a 1-40 ok: PENDING" + stale, "b 1-20 ok: COMPLETED",
 		},
+		"the next stage resumes further on": {"- 21-24/80 crashed, b 37-40/80 ok: PENDING"},
 		"a probe always crashes, and saves nothing": {
 			"- 1-3 crashed, - 1-5 ok, b 1-20 ok: PENDING", "- 1-3 crashed, - 1-5 ok: HELD",
 		},
@@ -192,8 +193,9 @@ func TestATrialThatKeepsFailingIsGivenUp(t *testing.T) {
 		"it cannot load its save, and the one before is another's": {
 			"a 1-15 killed, b 1-40 ok: PENDING", "a 11-25 killed: PENDING", "error: PENDING", "error: COMPLETED",
 		},
-		"at its start":    {"- 0-0 killed, b 1-20 ok: PENDING", "a 1-40 ok: COMPLETED"},
-		"it gets further": {"a 1-15 killed: PENDING", "a 11-25 killed: PENDING", "a 21-35 killed: PENDING", "a 31-40 ok: COMPLETED"},
+		"a marker skips its last try": {"a 1-25 crashed, b 1-20 ok: PENDING", "a 21-25 crashed: PENDING", ": HELD"},
+		"at its start":                {"- 0-0 killed, b 1-20 ok: PENDING", "a 1-40 ok: COMPLETED"},
+		"it gets further":             {"a 1-15 killed: PENDING", "a 11-25 killed: PENDING", "a 21-35 killed: PENDING", "a 31-40 ok: COMPLETED"},
 	})
 }
 

@@ -108,7 +108,8 @@ func (h *history) add(v *state.View, p *process) {
 		func(t training) bool { return isUntaken(t) && len(p.directories) == 0 && t.isFollowedBy(p) },
 		// A restarted script comes to its first unfinished training, which may save in a new directory at each start.
 		func(t training) bool {
-			mayBeNextStage := t.hasSaved() && len(p.directories) > 0 && (p.followsFailure || t.mayBeIdle() && !t.isFollowedBy(p))
+			followsCrash := p.followsFailure && slices.ContainsFunc(h.strays, func(stray *process) bool { return stray.precedes(p) })
+			mayBeNextStage := t.hasSaved() && len(p.directories) > 0 && (followsCrash || (p.followsFailure || t.mayBeIdle()) && !t.isFollowedBy(p))
 			return isUntaken(t) && t.isOpen() && !mayBeNextStage && (!h.mayBeRetried(t) || h.hasShownAll(v, t, p))
 		},
 	} {
@@ -180,8 +181,9 @@ func (t training) isFollowedBy(p *process) bool {
 	if p.reached == nil && len(p.saves) > 0 {
 		return saved > 0 && p.saves[0].Step > saved
 	}
-	countsOtherwise := saved > t.highest(func(own *process) uint64 { return 2 * own.reached.GetLoggedStep() }) // As samples do.
-	return t[0].first > 0 && p.first > t[0].first && (p.first > saved || countsOtherwise)
+	logged := t.highest(func(own *process) uint64 { return own.reached.GetLoggedStep() })
+	leapsAhead := logged > t[0].first && p.first > max(logged, saved)+logged-t[0].first // No interval between lines is as long.
+	return t[0].first > 0 && p.first > t[0].first && (p.first > saved || saved > 2*logged) && !leapsAhead // Saves may count samples.
 }
 
 // isRetriedBy is for a later process that shares no directory with the training.

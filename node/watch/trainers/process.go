@@ -147,7 +147,7 @@ func (p *process) bytesBetween(from, to time.Time) (bytes uint64) {
 
 // hasWrittenDuring takes a process that has exited.
 func (p *process) hasWrittenDuring(other *process) bool {
-	return slices.ContainsFunc(p.writes, func(w write) bool { return w.from.After(other.start) && w.to.Before(other.end) })
+	return slices.ContainsFunc(p.writes, func(w write) bool { return w.from.After(other.start.Add(tick)) && w.to.Before(other.end) })
 }
 
 // hasFailed reports whether the process is known to have ended with an error or by a signal.
