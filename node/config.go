@@ -54,10 +54,8 @@ type Config struct {
 	Refusal func(error) *apiv1.ErrorDetail
 	// Supervisor is the path of the program muster-supervisor, absolute.
 	Supervisor string
-	// Supervisors are started ahead of steps; nil means a pool of this agent alone, which has IdleSupervisors of them.
+	// Supervisors are started ahead of steps; nil means a pool of this agent alone, which starts none ahead.
 	Supervisors *run.Pool
-	// IdleSupervisors is how many supervisors the agent's own pool starts ahead.
-	IdleSupervisors int
 	// BindCPUs binds tasks to the CPUs of their allocation; only where CPUs were detected, not declared.
 	BindCPUs bool
 	// Groups is where the control groups of jobs are; nil means that they have none.

@@ -83,7 +83,7 @@ func newAgent(cfg Config) *Agent {
 		a.cfg.Blobs = NewBlobCache()
 	}
 	if a.supervisors == nil {
-		a.supervisors = run.NewPool(cfg.Supervisor, cfg.IdleSupervisors, a.log)
+		a.supervisors = run.NewPool(cfg.Supervisor, 0, a.log)
 	}
 	a.connectSessions()
 	a.records = agentdir.NewStore(cfg.Dir, cfg.Spec.GetName(), cfg.isKeeper(), a.log)

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,8 +42,6 @@ type Guard struct {
 	Observer CallObserver
 	// Log gets panics, internal errors and denied calls.
 	Log *slog.Logger
-	// MaxCalls bounds the calls of users that are served at the same time; 0 means MaxUserCalls.
-	MaxCalls int64
 
 	userCalls    atomic.Int64
 	requestBytes budget.Budget
@@ -56,16 +53,16 @@ type Guard struct {
 }
 
 // enter counts a call of a user; leave must be called when it ends. An error says that there are too many.
-func (g *Guard) enter(procedure string, p *apiv1.Principal, operator bool, limit int64) (leave func(), err error) {
-	if g.userCalls.Add(1) > limit {
+func (g *Guard) enter(procedure string, p *apiv1.Principal, operator bool) (leave func(), err error) {
+	if g.userCalls.Add(1) > MaxUserCalls {
 		g.userCalls.Add(-1)
 		return nil, Refuse(connect.CodeResourceExhausted, ReasonBusy, procedure,
-			fmt.Sprintf("this server is already handling %d user requests; try again in a moment", limit))
+			fmt.Sprintf("this server is already handling %d user requests; try again in a moment", MaxUserCalls))
 	}
 	if operator {
 		return func() { g.userCalls.Add(-1) }, nil
 	}
-	share := max(1, limit/UserShare)
+	const share = MaxUserCalls / UserShare
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.each[p.Uid] >= share {
@@ -90,7 +87,6 @@ func (g *Guard) enter(procedure string, p *apiv1.Principal, operator bool, limit
 // Interceptor returns the server interceptor: it recovers panics, finds out who calls, looks into the authorisation
 // table, and makes every error fit for the wire. Handlers find the caller by PrincipalOf.
 func (g *Guard) Interceptor() connect.ServerInterceptor {
-	limit := cmp.Or(g.MaxCalls, MaxUserCalls)
 	return func(next connect.ServerFunc) connect.ServerFunc {
 		next = g.endWithToken(g.chargeToCaller(next))
 		return func(ctx context.Context, spec connect.Spec, stream connect.ServerStream) (err error) {
@@ -122,7 +118,7 @@ func (g *Guard) Interceptor() connect.ServerInterceptor {
 				return err
 			}
 			if principal.Kind == apiv1.PrincipalKind_PRINCIPAL_KIND_USER {
-				leave, err := g.enter(spec.Procedure, principal, operator, limit)
+				leave, err := g.enter(spec.Procedure, principal, operator)
 				if err != nil {
 					return err
 				}

@@ -9,11 +9,11 @@ import (
 
 func TestOneUserCannotKeepOthersOut(t *testing.T) {
 	guard := new(Guard)
-	const limit = 8
+	const limit = MaxUserCalls
 	alice, bob := &apiv1.Principal{Kind: user, Uid: 1000, Name: "alice"}, &apiv1.Principal{Kind: user, Uid: 1001, Name: "bob"}
 	var leaves []func()
 	enter := func(p *apiv1.Principal, operator bool) error {
-		leave, err := guard.enter("/x", p, operator, limit)
+		leave, err := guard.enter("/x", p, operator)
 		if err == nil {
 			leaves = append(leaves, leave)
 		}

@@ -11,6 +11,4 @@ const (
 	ReasonLogUnreadable = "LOG_UNREADABLE"
 	// ReasonLogUnavailable: no node that the controller asked could read the output.
 	ReasonLogUnavailable = "LOG_UNAVAILABLE"
-	// ReasonLogAgentTooOld: as ReasonLogUnavailable, and the task's agent is too old to read for controllers. It serves clients directly.
-	ReasonLogAgentTooOld = "LOG_AGENT_TOO_OLD"
 )

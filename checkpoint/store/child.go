@@ -64,7 +64,6 @@ type known struct {
 	Since       time.Time
 	Spared      []string `json:",omitempty"`
 	Writing     bool
-	Ranks       int
 	LikelyRanks int
 
 	SamplesWeights bool
@@ -184,7 +183,7 @@ func (o *order) carryOut() (a answer) {
 
 func (o *order) options(root string) layout.Options {
 	return layout.Options{
-		Each: several, Root: root, Format: o.Known.Format, Since: o.Known.Since, Spared: o.Known.Spared, Writing: o.Known.Writing, Ranks: o.Known.Ranks,
+		Each: several, Root: root, Format: o.Known.Format, Since: o.Known.Since, Spared: o.Known.Spared, Writing: o.Known.Writing,
 		LikelyRanks: o.Known.LikelyRanks, SamplesWeights: o.Known.SamplesWeights, IsShallow: o.Known.IsShallow, Layout: o.Known.Layout,
 		Depth: o.Known.Depth, Recorded: o.Known.Recorded, Rejected: o.Known.Rejected,
 	}

@@ -43,8 +43,6 @@ type Request struct {
 	// Settled has, by path, the manifest hashes of checkpoints that were complete before. Unchanged, they are complete while tasks write.
 	// Since never leaves them out.
 	Settled map[string]string
-	// Ranks is the number of processes that save, if it is known for certain; otherwise 0.
-	Ranks int
 	// LikelyRanks is the number of processes that the job's allocation suggests, or 0. It can confirm that all ranks saved,
 	// never refute it.
 	LikelyRanks int
@@ -216,7 +214,7 @@ func (r *Request) declared() (dirs []string) {
 
 func (r *Request) known() known {
 	return known{
-		Format: r.Format, Since: r.Since, Spared: slices.Collect(maps.Keys(r.Settled)), Writing: r.Writing, Ranks: r.Ranks, LikelyRanks: r.LikelyRanks,
+		Format: r.Format, Since: r.Since, Spared: slices.Collect(maps.Keys(r.Settled)), Writing: r.Writing, LikelyRanks: r.LikelyRanks,
 		SamplesWeights: r.SamplesWeights, IsShallow: r.IsShallow, Layout: r.Layout, KeepsTimes: r.KeepsTimes,
 		Depth: r.Depth, Recorded: r.Recorded, Rejected: r.Rejected, Torn: r.Torn,
 	}

@@ -14,15 +14,12 @@ const CAExpiryNotice = 180 * 24 * time.Hour
 
 // Report describes a tls directory. Fields that could not be read are zero.
 type Report struct {
-	Name string
 	Role rpc.Role
 	// KeyType is "ECDSA", "RSA" or "Ed25519".
 	KeyType string
 	Expires time.Time
 	// Issuer is the common name of the CA that signed the certificate.
-	Issuer string
-	// HasCAKey is set if ca-key.pem matches a trusted CA.
-	HasCAKey bool
+	Issuer   string
 	Problems []Problem
 }
 
@@ -43,13 +40,10 @@ func Inspect(dir string, now time.Time) Report {
 		return report
 	}
 	leaf := identity.Certificate.Leaf
-	report.Name = identity.Name()
 	report.Role = identity.Role()
 	report.KeyType = leaf.PublicKeyAlgorithm.String()
 	report.Expires = leaf.NotAfter
 	report.Issuer = leaf.Issuer.CommonName
-	_, err = LoadCA(dir)
-	report.HasCAKey = err == nil
 	if identity.checkKeyType() != nil {
 		report.add(report.Role == rpc.RoleNode, fmt.Sprintf("the host key is an %s key, but Muster needs ECDSA", report.KeyType), keyTypeRemedy)
 	}
