@@ -213,7 +213,8 @@ func (l *Live) ClientTLS(role rpc.Role, name string) *tls.Config {
 	return config
 }
 
-// RaftTLS is Identity.RaftTLS for the identity in force at each handshake.
+// RaftTLS is for both ends of the connections of the Raft port: both must be controllers of this cluster. It shows the
+// identity in force at each handshake.
 func (l *Live) RaftTLS() *tls.Config {
 	config := l.ClientTLS(rpc.RoleController, "")
 	config.ClientAuth = tls.RequireAnyClientCert

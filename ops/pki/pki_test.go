@@ -69,6 +69,15 @@ func TestNamesAndRolesAreProvedByHandshake(t *testing.T) {
 	}
 }
 
+func raftTLS(t *testing.T, identity *Identity) *tls.Config {
+	t.Helper()
+	dir := t.TempDir()
+	check(t, identity.Save(dir))
+	live, err := Open(dir, identity.Name(), identity.Role())
+	check(t, err)
+	return live.RaftTLS()
+}
+
 func TestWrongPeersAreRefused(t *testing.T) {
 	c, other := ca(t), ca(t)
 	c1, c2, n1 := issue(t, c, "c1", rpc.RoleController), issue(t, c, "c2", rpc.RoleController), issue(t, c, "n1", rpc.RoleNode)
@@ -78,8 +87,8 @@ func TestWrongPeersAreRefused(t *testing.T) {
 		"another controller than expected":      {c2.ServerTLS(), n1.ClientTLS(rpc.RoleController, "c1")},
 		"a server of another cluster":           {x1.ServerTLS(), n1.ClientTLS(rpc.RoleController, "")},
 		"a user meets another cluster":          {x1.ServerTLS(), rpc.CheckingTLS(c1.Roots, rpc.RoleController, "")},
-		"a Raft port that is a node":            {n1.RaftTLS(), c1.RaftTLS()},
-		"a Raft port that is another cluster's": {x1.RaftTLS(), c1.RaftTLS()},
+		"a Raft port that is a node":            {raftTLS(t, n1), raftTLS(t, c1)},
+		"a Raft port that is another cluster's": {raftTLS(t, x1), raftTLS(t, c1)},
 	} {
 		if _, _, _, err := handshake(t, config[0], config[1]); !errors.Is(err, rpc.ErrWrongPeer) {
 			t.Errorf("%s: %v", name, err)
@@ -87,15 +96,15 @@ func TestWrongPeersAreRefused(t *testing.T) {
 	}
 	for name, config := range map[string][2]*tls.Config{
 		"a client of another cluster":      {c1.ServerTLS(), withoutCheck(x1)},
-		"a node at the Raft port":          {c1.RaftTLS(), withoutCheck(n1)},
-		"nobody at the Raft port":          {c1.RaftTLS(), {InsecureSkipVerify: true}},
-		"another cluster at the Raft port": {c1.RaftTLS(), withoutCheck(x1)},
+		"a node at the Raft port":          {raftTLS(t, c1), withoutCheck(n1)},
+		"nobody at the Raft port":          {raftTLS(t, c1), {InsecureSkipVerify: true}},
+		"another cluster at the Raft port": {raftTLS(t, c1), withoutCheck(x1)},
 	} {
 		if _, _, err, _ := handshake(t, config[0], config[1]); err == nil {
 			t.Errorf("%s: the server took it", name)
 		}
 	}
-	if _, _, err, clientErr := handshake(t, c1.RaftTLS(), c2.RaftTLS()); err != nil || clientErr != nil {
+	if _, _, err, clientErr := handshake(t, raftTLS(t, c1), raftTLS(t, c2)); err != nil || clientErr != nil {
 		t.Errorf("two controllers: %v, %v", err, clientErr)
 	}
 }

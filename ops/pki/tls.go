@@ -27,11 +27,3 @@ func (i *Identity) ClientTLS(role rpc.Role, name string) *tls.Config {
 	config.Certificates = []tls.Certificate{i.Certificate}
 	return config
 }
-
-// RaftTLS is for both ends of the connections of the Raft port: both must be controllers of this cluster.
-func (i *Identity) RaftTLS() *tls.Config {
-	config := i.ClientTLS(rpc.RoleController, "")
-	config.ClientAuth = tls.RequireAndVerifyClientCert
-	config.ClientCAs = i.Roots
-	return config
-}

@@ -80,7 +80,15 @@ func (c *raftCluster) openMember(n *raftNode, identity *pki.Identity) (*replica.
 		return replica.OpenInMemory(config, fsm.New(), replica.NewInMemoryDisk(c.memory.NewAddress()), c.raft)
 	}
 	config.Dir, config.RaftListen = filepath.Join(c.t.TempDir(), n.name), subprocess.MustFreeAddress(c.t).String()
-	config.TLS, config.BallastBytes = identity.RaftTLS(), -1
+	tlsDir := c.t.TempDir()
+	if err := identity.Save(tlsDir); err != nil {
+		return nil, err
+	}
+	live, err := pki.Open(tlsDir, n.name, rpc.RoleController)
+	if err != nil {
+		return nil, err
+	}
+	config.TLS, config.BallastBytes = live.RaftTLS(), -1
 	return replica.Open(config, fsm.New())
 }
 
