@@ -137,14 +137,11 @@ func (c *call) showEvents(ctx context.Context, words []string) int {
 	if err != nil {
 		return c.s.Fail(fetch.Error("sacctmgr", err))
 	}
-	if answer.Events == nil {
-		return c.s.Fail("sacctmgr: error: the controllers are too old to record events; use sinfo -R and `muster failures`")
-	}
-	if from := answer.Events.CompleteTime; from != nil && from.AsTime().After(q.start) && !c.options.Has("quiet") {
+	if from := answer.Events.GetCompleteTime(); from != nil && from.AsTime().After(q.start) && !c.options.Has("quiet") {
 		c.s.Line("warning: events that ended before %s are not kept; try `muster failures`", c.formatEventTime(from))
 	}
 	isThisCluster := session.NamesCluster(q.clusters, c.cluster.ClusterName())
-	events := slices.DeleteFunc(answer.Events.Events, func(e *apiv1.NodeEvent) bool { return !isThisCluster || !q.selects(e) })
+	events := slices.DeleteFunc(answer.Events.GetEvents(), func(e *apiv1.NodeEvent) bool { return !isThisCluster || !q.selects(e) })
 	if err := layout.Write(c.s.Stdout, events); err != nil {
 		return c.s.Wrong(err)
 	}

@@ -2,7 +2,6 @@ package reports
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -55,15 +54,6 @@ Weeks begin on Monday.`,
 				answer, err := api.Usage().GetUsageReport(c.Context(), request)
 				if err != nil {
 					return err
-				}
-				if (request.ByPartition || len(request.Partitions) > 0) && !answer.PartitionsApplied {
-					return errors.New("the controllers are too old to report by partition: upgrade them, or use sreport job SizesByAccount Partitions=LIST")
-				}
-				if request.ByName && !answer.NamesApplied {
-					return errors.New("the controllers are too old to report by job name: upgrade them, or use sacct --name")
-				}
-				if request.WithSubaccounts && !answer.SubaccountsApplied {
-					fmt.Fprintln(a.ErrOut, "The controllers are too old to include sub-accounts: name each with --account.")
 				}
 				if answer.Restricted {
 					fmt.Fprintln(a.ErrOut, "Jobs are private on this cluster: the report covers only those that you may see.")
