@@ -2,13 +2,11 @@ package store
 
 import (
 	"context"
-	"errors"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/muster-hpc/muster/checkpoint/store/internal/aside"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -34,16 +32,5 @@ func Discard(ctx context.Context, r Request, c *apiv1.Checkpoint) error {
 
 func (o *order) keep(a *answer) (err error) {
 	a.Copy, err = aside.Keep(o.asideJob(a), o.Path, o.Ledger[0], time.Now().Add(o.CopyLimit))
-	return withoutPaths(err)
-}
-
-// withoutPaths returns the cause of a file system's error, which may be one of several joined ones.
-func withoutPaths(err error) error {
-	if ofPath, ok := errors.AsType[*fs.PathError](err); ok {
-		return ofPath.Err
-	}
-	if ofLink, ok := errors.AsType[*os.LinkError](err); ok {
-		return ofLink.Err
-	}
-	return err
+	return fspath.Cause(err)
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/daemon/hostaddress"
 	"github.com/muster-hpc/muster/node"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 )
 
 // checkAddresses is part of check.
@@ -60,7 +60,7 @@ func (d *declared) linkSocket(dir string) error {
 	if err := checkSocketPath(link); err != nil {
 		return err
 	}
-	err = makeReachableDir(filepath.Dir(link))
+	err = fspath.MakeDirs(filepath.Dir(link), 0o755)
 	if err == nil {
 		_ = os.Remove(link) // Symlink reports a link that stayed
 		err = os.Symlink(target, link)
@@ -77,18 +77,4 @@ func checkSocketPath(path string) error {
 		return fmt.Errorf("--socket: %s exists and is neither a socket nor a link: remove it, or choose another path", path)
 	}
 	return nil
-}
-
-// makeReachableDir creates a directory and its parents so that every user can enter them, whatever the umask.
-func makeReachableDir(dir string) error {
-	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := makeReachableDir(filepath.Dir(dir)); err != nil {
-		return err
-	}
-	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return os.Chmod(dir, 0o755)
 }

@@ -160,7 +160,7 @@ var rules = []rule{
 	{"cmd/muster-agent", []string{"proto", "node", "rpc", "ops", "cmd/internal", "checkpoint"}},
 	{"cmd/muster-controller", []string{"proto", "fsm", "sched", "rpc", "ops", "cmd/internal", "checkpoint"}},
 	// It checks its output with the state machine's own rules.
-	{"cmd/internal/slurm/slurmimport", []string{"proto", "rpc", "fsm", "node/gpu", "cmd/internal"}},
+	{"cmd/internal/slurm/slurmimport", []string{"proto", "rpc", "fsm", "node/gpu", "ops/host/fspath", "cmd/internal"}},
 	{"cmd/internal/slurm", []string{"proto", "rpc", "ops/deploy/slurmnames", "ops/version", "ops/host", "cmd/internal"}},
 	{"cmd/internal/job/launch", []string{"proto", "rpc", "cmd/internal/job/launch", "cmd/internal/job/wholelines", "ops/host/wake"}},
 	{"cmd/muster-bench/request", nil},

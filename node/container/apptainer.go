@@ -13,6 +13,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/run/container/named"
 	"github.com/muster-hpc/muster/node/run/container/taskenv"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
@@ -146,7 +147,7 @@ func (a apptainer) prepareRoot(root string, mounts mountList) error {
 			}
 		}
 		if err := makeMountPoint(parent.Source, strings.TrimPrefix(m.Destination, parent.Destination), m.Source); err != nil {
-			return fmt.Errorf("creating the mount point %s: %w", m.Destination, withoutPath(err))
+			return fmt.Errorf("creating the mount point %s: %w", m.Destination, fspath.Cause(err))
 		}
 	}
 	return nil
@@ -154,10 +155,10 @@ func (a apptainer) prepareRoot(root string, mounts mountList) error {
 
 func makeMountPoint(root, target, source string) error {
 	path, err := securejoin.SecureJoin(root, target)
-	if err != nil || exists(path) {
+	if err != nil || fspath.Exists(path) {
 		return err
 	}
-	if isDir := exists(source + "/."); isDir {
+	if isDir := fspath.Exists(source + "/."); isDir {
 		return os.MkdirAll(path, 0o755)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -180,9 +181,6 @@ func (a apptainer) containerEnv(reported []string) []string {
 	return env
 }
 
-func isSIF(image *supervisorv1.ContainerImage) bool { return exists(image.GetRoot() + sifEnvDir) }
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
+func isSIF(image *supervisorv1.ContainerImage) bool {
+	return fspath.Exists(image.GetRoot() + sifEnvDir)
 }

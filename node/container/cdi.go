@@ -12,6 +12,7 @@ import (
 	cdispec "tags.cncf.io/container-device-interface/specs-go"
 
 	"github.com/muster-hpc/muster/node/run/container/taskenv"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
 
@@ -70,7 +71,7 @@ func (s *session) selectDevices(env *taskenv.Variables) (*deviceEdits, error) {
 }
 
 // hasAMDGPUs reports whether the node's GPUs are AMD's. They need no CDI: the image has ROCm's libraries, and /dev is the node's.
-func hasAMDGPUs() bool { return exists("/dev/kfd") && !exists("/dev/nvidiactl") }
+func hasAMDGPUs() bool { return fspath.Exists("/dev/kfd") && !fspath.Exists("/dev/nvidiactl") }
 
 func (s *session) selectGPUs(selection *deviceSelection, visible string) error {
 	gpus := visibleGPUs(s.plan.GetGpus(), visible)

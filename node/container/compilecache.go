@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/node/run/container/taskenv"
 	"github.com/muster-hpc/muster/ops/host/filelock"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
 )
@@ -47,7 +48,7 @@ func (s *session) redirectTriton(running *instance, image *supervisorv1.Containe
 	env := taskenv.Parse(s.environment(taskenv.FromBytes(running.Env), ""))
 	dir := filepath.Join("/", env.Get("HOME"), ".triton")
 	keepsChanges := s.options.GetName() != "" || s.options.GetSavePath() != ""
-	persists := keepsChanges || s.options.GetMountHome() || s.isMountedByUser(image, dir) || exists(image.GetRoot()+dir)
+	persists := keepsChanges || s.options.GetMountHome() || s.isMountedByUser(image, dir) || fspath.Exists(image.GetRoot()+dir)
 	if running.CompileCache != "" && !persists && !env.Has("TRITON_HOME") {
 		running.Env = append(running.Env, []byte("TRITON_HOME="+running.CompileCache))
 	}

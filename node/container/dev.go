@@ -10,6 +10,8 @@ import (
 
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	cdispec "tags.cncf.io/container-device-interface/specs-go"
+
+	"github.com/muster-hpc/muster/ops/host/fspath"
 )
 
 // standardDevices are the entries of /dev that every OCI container gets anew, besides the standard links.
@@ -25,7 +27,7 @@ func (l *mountList) addDev(nodes []*cdispec.DeviceNode) error {
 		source := cmp.Or(node.HostPath, node.Path)
 		if _, err := os.Stat(source); err != nil {
 			return fmt.Errorf("the device %s of the node's CDI specification is not available: %w; generate the specification again",
-				source, withoutPath(err))
+				source, fspath.Cause(err))
 		}
 		if source != node.Path || !isWithin(node.Path, "/dev") {
 			renamed.bind(source, node.Path)

@@ -1,9 +1,7 @@
 package container
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +10,7 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/ops/host/fspath"
 	"github.com/muster-hpc/muster/proto/containerspec"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	supervisorv1 "github.com/muster-hpc/muster/proto/muster/supervisor/v1"
@@ -141,7 +140,7 @@ func (l *mountList) add(mount *apiv1.ContainerMount) error {
 				return nil
 			}
 			return fmt.Errorf("cannot mount %s at %s: %w; the source must exist on every node, and you need access to it",
-				mount.GetSource(), target, withoutPath(err))
+				mount.GetSource(), target, fspath.Cause(err))
 		}
 		l.bind(mount.GetSource(), target, flags...)
 	default:
@@ -210,11 +209,3 @@ func (l *mountList) tmpfs(target string, flags ...string) {
 }
 
 func isWithin(path, dir string) bool { return path == dir || strings.HasPrefix(path, dir+"/") }
-
-// withoutPath returns the cause of an error whose path the message has already.
-func withoutPath(err error) error {
-	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
-		return pathErr.Err
-	}
-	return err
-}

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/node/image/imagespec"
 	"github.com/muster-hpc/muster/node/rights"
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 	"github.com/muster-hpc/muster/proto/imageref"
 )
 
@@ -96,7 +97,7 @@ func (c *Cache) load() error {
 }
 
 func (c *Cache) createDirs() error {
-	if err := makeSearchableDir(c.options.Dir); err != nil {
+	if err := fspath.MakeDirs(c.options.Dir, 0o711); err != nil {
 		return err
 	}
 	var stat syscall.Stat_t
@@ -107,20 +108,6 @@ func (c *Cache) createDirs() error {
 		return fmt.Errorf("other users can change %s; give the cache a directory that only the agent's user can write", c.options.Dir)
 	}
 	return os.MkdirAll(filepath.Join(c.options.Dir, indexName), 0o700)
-}
-
-// makeSearchableDir is os.MkdirAll with mode 0711, whatever the umask. It leaves existing directories as they are.
-func makeSearchableDir(dir string) error {
-	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := makeSearchableDir(filepath.Dir(dir)); err != nil {
-		return err
-	}
-	if err := os.Mkdir(dir, 0o711); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	return os.Chmod(dir, 0o711)
 }
 
 // readIndex returns the recorded images, the least recently used first.

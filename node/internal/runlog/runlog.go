@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 
 	"google.golang.org/protobuf/encoding/protodelim"
 
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
@@ -137,10 +137,7 @@ func (l Log) write(c Contents) error {
 }
 
 func (l Log) remove() error {
-	if err := os.Remove(l.path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return fspath.RemoveIfPresent(l.path)
 }
 
 func encode(entries []*nodev1.RunLogEntry) ([]byte, error) {

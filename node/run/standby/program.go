@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"os/exec"
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/muster-hpc/muster/ops/host/fspath"
 )
 
 // Program installs copies of a program as the keepers of the nodes of one process. A copy, unlike a hard link or an open descriptor,
@@ -33,19 +34,19 @@ func (p *Program) install(path string) error {
 		return nil
 	}
 	temporary := path + ".new"
-	if err := removeIfPresent(temporary); err != nil {
+	if err := fspath.RemoveIfPresent(temporary); err != nil {
 		return err
 	}
 	if p.first == "" || os.Link(p.first, temporary) != nil {
 		if err := copyProgram(p.source, temporary); err != nil {
-			return errors.Join(fmt.Errorf("copy the agent's program: %w", err), removeIfPresent(temporary))
+			return errors.Join(fmt.Errorf("copy the agent's program: %w", err), fspath.RemoveIfPresent(temporary))
 		}
 	}
 	if err := os.Rename(temporary, path); err != nil {
 		return fmt.Errorf("install the keeper's program: %w", err)
 	}
 	p.first = cmp.Or(p.first, path)
-	return removeIfPresent(temporary) // rename leaves both names if they are one file already
+	return fspath.RemoveIfPresent(temporary) // rename leaves both names if they are one file already
 }
 
 func copyProgram(from, to string) error {
@@ -82,11 +83,4 @@ func startFromMemory(cmd *exec.Cmd) error {
 	cmd.Path = fmt.Sprintf("/proc/self/fd/%d", firstExtraFile+len(cmd.ExtraFiles))
 	cmd.ExtraFiles = append(cmd.ExtraFiles, memory)
 	return cmd.Start()
-}
-
-func removeIfPresent(path string) error {
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }

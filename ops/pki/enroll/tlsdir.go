@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
@@ -109,17 +110,10 @@ func discardNewKeys(dirs []*tlsDir) error {
 	var errs []error
 	for i := len(dirs) - 1; i >= 0; i-- {
 		for _, path := range dirs[i].created {
-			errs = append(errs, removeIfPresent(path))
+			errs = append(errs, fspath.RemoveIfPresent(path))
 		}
 	}
 	return errors.Join(errs...)
-}
-
-func removeIfPresent(path string) error {
-	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }
 
 func (d *tlsDir) saveIdentity(caPEM, certPEM []byte) error {
@@ -130,7 +124,7 @@ func (d *tlsDir) saveIdentity(caPEM, certPEM []byte) error {
 	if err := identity.Save(d.path); err != nil {
 		return err
 	}
-	return removeIfPresent(filepath.Join(d.path, pendingKeyFile))
+	return fspath.RemoveIfPresent(filepath.Join(d.path, pendingKeyFile))
 }
 
 func (d *tlsDir) saveController(answer *apiv1.EnrollResponse) error {

@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/host/fspath"
 	"github.com/muster-hpc/muster/ops/host/hostlayout"
 	"github.com/muster-hpc/muster/ops/host/procstat"
 	"github.com/muster-hpc/muster/ops/host/wake"
@@ -75,13 +76,7 @@ func (h *Host) isDaemonProcess(pid int, d Daemon) bool {
 		return false
 	}
 	configPath := h.ConfigPath(d)
-	return args[at+1] == configPath || isSameFile(args[at+1], configPath)
-}
-
-func isSameFile(a, b string) bool {
-	first, errFirst := os.Stat(a)
-	second, errSecond := os.Stat(b)
-	return errFirst == nil && errSecond == nil && os.SameFile(first, second)
+	return args[at+1] == configPath || fspath.IsSame(args[at+1], configPath)
 }
 
 func (m detached) start(ctx context.Context, d Daemon) error {

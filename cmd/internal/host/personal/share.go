@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/option"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 )
@@ -67,8 +68,8 @@ func readShare(memory memoryRequest, nodeMB uint64, binDir string) (share, error
 		}
 	}
 	s.gpuProbe = os.Getenv("MUSTER_GPU_PROBE")
-	hasAMDDriver := findGPUVendor() == "amd" && exists("/sys/class/kfd/kfd")
-	if hasDriver := hasAMDDriver || exists("/proc/driver/nvidia"); hasDriver && s.gpuProbe == "" {
+	hasAMDDriver := findGPUVendor() == "amd" && fspath.Exists("/sys/class/kfd/kfd")
+	if hasDriver := hasAMDDriver || fspath.Exists("/proc/driver/nvidia"); hasDriver && s.gpuProbe == "" {
 		s.gpuProbe = binDir + "/muster-gpu"
 	}
 	if err := s.tryProbe(); err != nil {
@@ -103,19 +104,14 @@ func (s share) tryProbe() error {
 	return nil
 }
 
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
-}
-
 // findGPUVendor returns a type for GPUs that are not NVIDIA's, by which the agent chooses the variable that lists them.
 // Unless gres.conf names the vendor, Slurm sets the variables of all.
 func findGPUVendor() string {
 	lacksCUDA := os.Getenv("CUDA_VISIBLE_DEVICES") == ""
 	switch {
-	case exists("/proc/driver/nvidia"):
+	case fspath.Exists("/proc/driver/nvidia"):
 		return ""
-	case os.Getenv("ROCR_VISIBLE_DEVICES") != "" && (lacksCUDA || exists("/dev/kfd")):
+	case os.Getenv("ROCR_VISIBLE_DEVICES") != "" && (lacksCUDA || fspath.Exists("/dev/kfd")):
 		return "amd"
 	case os.Getenv("ZE_AFFINITY_MASK") != "" && lacksCUDA:
 		return "intel"

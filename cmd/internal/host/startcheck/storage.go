@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/host/doctor"
 	"github.com/muster-hpc/muster/ops/host/filelock"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 )
 
 const (
@@ -56,7 +56,7 @@ func ChooseLocalPlaces(candidates []string) (places LocalPlaces, _ doctor.Findin
 	var obstacles []string
 	for _, dir := range candidates {
 		if err := unlessHung(func() error { return tryLocalPlace(dir) }); err != nil {
-			obstacles = append(obstacles, fmt.Sprintf("%s: %v", dir, withoutPath(err)))
+			obstacles = append(obstacles, fmt.Sprintf("%s: %v", dir, fspath.Cause(err)))
 			continue
 		}
 		places.Data = cmp.Or(places.Data, dir)
@@ -96,7 +96,7 @@ func hasLessThan(stat unix.Statfs_t, bytes uint64) bool {
 
 // NotShared is the finding for a node that cannot read what the first node has written to the run directory.
 func NotShared(err error) doctor.Finding {
-	return fail(sharedStorage, fmt.Sprintf("the run directory cannot be read: %v", withoutPath(err)),
+	return fail(sharedStorage, fmt.Sprintf("the run directory cannot be read: %v", fspath.Cause(err)),
 		"give --dir a place on storage that all nodes share")
 }
 
@@ -113,7 +113,7 @@ func CheckStateStorage(dir string) doctor.Finding {
 	}
 	switch err := unlessHung(func() error { return withTrialFile(dir, try) }); {
 	case err != nil:
-		return fail(sharedStorage, fmt.Sprintf("the run directory cannot be written: %v", withoutPath(err)),
+		return fail(sharedStorage, fmt.Sprintf("the run directory cannot be written: %v", fspath.Cause(err)),
 			"give --dir a place on shared storage with flock and free quota")
 	case hasLessThan(stat, lowSharedBytes):
 		return warn(sharedStorage, fmt.Sprintf("the run directory has less than %d MiB free", lowSharedBytes>>20),
@@ -153,14 +153,6 @@ func withTrialFile(dir string, try func(*os.File) error) error {
 
 func writeBlock(file *os.File) error {
 	_, err := file.Write(make([]byte, 4096))
-	return err
-}
-
-// withoutPath removes a file's random name, so that nodes with the same fault have the same message.
-func withoutPath(err error) error {
-	if failed, hasPath := errors.AsType[*fs.PathError](err); hasPath {
-		return failed.Err
-	}
 	return err
 }
 

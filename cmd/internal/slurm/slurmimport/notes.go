@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/ops/host/fspath"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -135,7 +136,7 @@ func (im *importer) noteDefaults() {
 
 // noteUnread reports a file beside slurm.conf, if it exists.
 func (im *importer) noteUnread(name string, kind Kind, reason string) {
-	if other := filepath.Join(im.directory, name); exists(other) {
+	if other := filepath.Join(im.directory, name); fspath.Exists(other) {
 		im.note(kind, &field{key: name, file: other}, "%s", reason)
 	}
 }

@@ -2,7 +2,6 @@ package slurmimport
 
 import (
 	"cmp"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,13 +10,14 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
 	"github.com/muster-hpc/muster/cmd/internal/config/yamlproto"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // importTopology converts the named file, or else the one that Slurm reads: topology.yaml if it exists, otherwise topology.conf.
 func (im *importer) importTopology() error {
 	path := cmp.Or(im.sources.TopologyConf, filepath.Join(im.directory, "topology.yaml"))
-	if extension := filepath.Ext(path); exists(path) && (extension == ".yaml" || extension == ".yml") {
+	if extension := filepath.Ext(path); fspath.Exists(path) && (extension == ".yaml" || extension == ".yml") {
 		if plugin := im.globals.find("TopologyPlugin"); plugin != nil {
 			im.note(NotNeeded, plugin, "%s is used instead", filepath.Base(path))
 		}
@@ -28,11 +28,6 @@ func (im *importer) importTopology() error {
 	statements, err := im.readOptional(im.sources.TopologyConf, "topology.conf", topologyScope)
 	im.convertTopology(statements)
 	return err
-}
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
 }
 
 // topologyFile is a topology.yaml that is being converted.

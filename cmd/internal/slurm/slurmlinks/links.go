@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/muster-hpc/muster/ops/deploy/slurmnames"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 )
 
 // Program is the file that the links point to, except srun's.
@@ -57,7 +58,7 @@ func Create(dir, binDir string, replace bool) error {
 		if name == "srun" {
 			target = srunProgram
 		}
-		if !isSameFile(dir, binDir) { // otherwise the link stays valid when the directory moves, as from DESTDIR
+		if !fspath.IsSame(dir, binDir) { // otherwise the link stays valid when the directory moves, as from DESTDIR
 			target = filepath.Join(binDir, target)
 		}
 		if err := replaceLink(filepath.Join(dir, name), target); err != nil {
@@ -96,12 +97,6 @@ func findOccupied(dir string) []string {
 func isOurs(path string) bool {
 	target, err := os.Readlink(path)
 	return err == nil && (filepath.Base(target) == Program || filepath.Base(target) == srunProgram)
-}
-
-func isSameFile(a, b string) bool {
-	infoA, errA := os.Stat(a)
-	infoB, errB := os.Stat(b)
-	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
 // replaceLink is atomic, because running jobs call the commands.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
+	"github.com/muster-hpc/muster/ops/host/fspath"
 )
 
 func must(t *testing.T, err error) {
@@ -34,7 +35,7 @@ func wantLinks(t *testing.T, dir, binDir string) {
 		if name == "srun" {
 			program = srunProgram
 		}
-		if !isSameFile(filepath.Join(dir, name), filepath.Join(binDir, program)) {
+		if !fspath.IsSame(filepath.Join(dir, name), filepath.Join(binDir, program)) {
 			t.Errorf("%s in %s does not lead to %s", name, dir, binDir)
 		}
 	}
