@@ -7,9 +7,7 @@ import (
 	"io"
 	"strings"
 
-	"google.golang.org/protobuf/encoding/protojson"
-
-	"github.com/muster-hpc/muster/cmd/internal/config/textfile"
+	"github.com/muster-hpc/muster/cmd/internal/config"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/consoleport"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonconfig"
 	"github.com/muster-hpc/muster/cmd/internal/daemon/daemonlog"
@@ -149,13 +147,9 @@ func parse(verb string, args []string, help io.Writer) (_ *options, err error) {
 }
 
 func readConfiguration(path string) (*apiv1.Configuration, error) {
-	text, err := textfile.ReadFile(path)
+	configuration, err := config.Load(path)
 	if err != nil {
-		return nil, fmt.Errorf("read the configuration: %w", err)
-	}
-	configuration := &apiv1.Configuration{}
-	if err := protojson.Unmarshal([]byte(text), configuration); err != nil {
-		return nil, fmt.Errorf("the configuration in %s: %w", path, err)
+		return nil, err
 	}
 	if refusal := clusterconfig.CheckConfiguration(configuration); refusal != nil {
 		return nil, fmt.Errorf("the configuration in %s: %s", path, refusal.GetSentence())

@@ -411,3 +411,13 @@ func joinNumbers[T int | uint32](numbers []T) string {
 	}
 	return b.String()
 }
+
+// Lookup is os.LookupEnv for a list of NAME=value. Of a repeated name the last counts.
+func Lookup(environment []string, name string) (value string, isSet bool) {
+	for _, entry := range slices.Backward(environment) {
+		if value, isSet = strings.CutPrefix(entry, name+"="); isSet {
+			return value, true
+		}
+	}
+	return "", false
+}

@@ -2,13 +2,13 @@ package gpu
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 const (
@@ -53,22 +53,11 @@ func Entries(inv *nodev1.GpuInventory) []*apiv1.Gpu {
 
 // cpuMask reads a list of ranges as the kernel writes it; what is no such list gives no CPUs.
 func cpuMask(list string) []uint64 {
-	var mask []uint64
-	for part := range strings.SplitSeq(list, ",") {
-		from, to, isRange := strings.Cut(part, "-")
-		if !isRange {
-			to = from
-		}
-		first, errF := strconv.ParseUint(from, 10, 32)
-		last, errT := strconv.ParseUint(to, 10, 32)
-		if errF != nil || errT != nil || last >= maxCPUs {
-			return nil
-		}
-		for cpu := first; cpu <= last; cpu++ {
-			mask = set(mask, uint32(cpu))
-		}
+	cpus, err := notation.ExpandIndexes(list)
+	if err != nil || len(cpus) == 0 || slices.Max(cpus) >= maxCPUs {
+		return nil
 	}
-	return mask
+	return notation.MaskOf(cpus...)
 }
 
 func set(mask []uint64, n uint32) []uint64 {

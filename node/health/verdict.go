@@ -134,7 +134,7 @@ func apart(found []*apiv1.Condition) (kept []*apiv1.Condition) {
 // joined is one finding of two with the same code and weight, about the devices of both. One about the whole node stays that.
 func joined(a, b *apiv1.Condition) *apiv1.Condition {
 	whole := len(a.GpuMask)+len(a.CpuMask) == 0 || len(b.GpuMask)+len(b.CpuMask) == 0
-	a.GpuMask, a.CpuMask = union(a.GpuMask, b.GpuMask), union(a.CpuMask, b.CpuMask)
+	a.GpuMask, a.CpuMask = UnionOfMasks(a.GpuMask, b.GpuMask), UnionOfMasks(a.CpuMask, b.CpuMask)
 	if whole {
 		a.GpuMask, a.CpuMask = nil, nil
 	}
@@ -145,7 +145,8 @@ func joined(a, b *apiv1.Condition) *apiv1.Condition {
 	return a
 }
 
-func union(a, b []uint64) []uint64 {
+// UnionOfMasks returns the devices of two masks as a new one; nil if both are empty.
+func UnionOfMasks(a, b []uint64) []uint64 {
 	sum := make([]uint64, max(len(a), len(b)))
 	copy(sum, a)
 	for i, w := range b {
@@ -193,7 +194,7 @@ func devices(raw json.RawMessage, find func(string) (uint32, bool)) ([]uint64, b
 			if !ok || len(some) == 0 {
 				return nil, false
 			}
-			mask = union(mask, some)
+			mask = UnionOfMasks(mask, some)
 		}
 		return mask, len(mask) > 0
 	}
@@ -212,7 +213,7 @@ func devices(raw json.RawMessage, find func(string) (uint32, bool)) ([]uint64, b
 			if !ok {
 				return nil, false
 			}
-			mask = union(mask, one)
+			mask = UnionOfMasks(mask, one)
 		}
 		return mask, true
 	}

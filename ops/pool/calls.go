@@ -12,7 +12,6 @@ import (
 	"github.com/muster-hpc/muster/fsm/pools"
 	"github.com/muster-hpc/muster/ops/pool/lifecycle"
 	"github.com/muster-hpc/muster/ops/pool/provider"
-	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // Bounds on the calls of one pool that run at a time. A site's resume program may run until its machines have booted,
@@ -37,14 +36,14 @@ func (w *worker) start(ctx context.Context, call lifecycle.Call) {
 	if call.MustIssue && !w.propose(ctx, call.IssueCommand(hashes), phaseOf(call.Nodes[0])) {
 		return
 	}
-	w.log.Info("starting machines", "nodes", hostList(call.Machines()), "request", gang.Request, "repeated", !call.MustIssue)
+	w.log.Info("starting machines", "nodes", provider.HostList(call.Machines()), "request", gang.Request, "repeated", !call.MustIssue)
 	target := w.provider
 	w.runCall(ctx, call, &w.starts, func() error {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		err := target.Start(ctx, gang)
 		if errors.Is(err, provider.ErrNoCapacity) {
-			return fmt.Errorf("the provider refused %s: %w", hostList(call.Machines()), err)
+			return fmt.Errorf("the provider refused %s: %w", provider.HostList(call.Machines()), err)
 		}
 		return err
 	})
@@ -79,7 +78,7 @@ func (w *worker) stop(ctx context.Context, call lifecycle.Call) {
 		return
 	}
 	target, machines, timeout := w.provider, call.Machines(), lifecycle.StopTimeout(w.config)
-	w.log.Info("stopping machines", "nodes", hostList(machines))
+	w.log.Info("stopping machines", "nodes", provider.HostList(machines))
 	w.runCall(ctx, call, &w.stops, func() error {
 		if reporter, ok := target.(provider.FailureReporter); ok && call.ReportFailure {
 			w.reportFailure(ctx, reporter, machines, timeout)
@@ -102,7 +101,7 @@ func (w *worker) reportFailure(ctx context.Context, reporter provider.FailureRep
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := reporter.ReportFailure(ctx, machines); err != nil {
-		w.log.Warn("cannot report machines that did not come up", "nodes", hostList(machines), "error", err)
+		w.log.Warn("cannot report machines that did not come up", "nodes", provider.HostList(machines), "error", err)
 	}
 }
 
@@ -128,7 +127,7 @@ func (w *worker) runCall(ctx context.Context, call lifecycle.Call, running *int,
 
 func (w *worker) recordOutcome(call lifecycle.Call, err error) {
 	if err != nil {
-		w.log.Warn("a call of the provider failed", "nodes", hostList(call.Machines()), "error", err)
+		w.log.Warn("a call of the provider failed", "nodes", provider.HostList(call.Machines()), "error", err)
 	}
 	now := decisionTime(w.loop.Cluster.View())
 	for _, node := range call.Nodes {
@@ -138,12 +137,4 @@ func (w *worker) recordOutcome(call lifecycle.Call, err error) {
 		}
 		w.outcomes[phaseOf(node)] = outcome
 	}
-}
-
-func hostList(machines []provider.Machine) string {
-	names := make([]string, len(machines))
-	for i, machine := range machines {
-		names[i] = machine.Name
-	}
-	return notation.Fold(names)
 }

@@ -71,7 +71,7 @@ func (w *worker) removeMachines(ctx context.Context, lister provider.Lister, mac
 	if !hasHosts || len(machines) == 0 {
 		return nil
 	}
-	w.log.Warn("removing pods whose machines do not confirm their end", "nodes", hostList(machines))
+	w.log.Warn("removing pods whose machines do not confirm their end", "nodes", provider.HostList(machines))
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	if err := hoster.Remove(ctx, machines); err != nil {

@@ -106,7 +106,7 @@ func (w *worker) stopStrays(ctx context.Context, lister provider.Lister, strays 
 	if len(strays) == 0 {
 		return nil
 	}
-	w.log.Warn("stopping machines that belong to no request", "nodes", hostList(strays))
+	w.log.Warn("stopping machines that belong to no request", "nodes", provider.HostList(strays))
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	if err := w.stopAsLeader(ctx, lister, strays); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/muster-hpc/muster/node/environ"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
@@ -23,7 +24,8 @@ var offValues = []string{"n", "no", "N", "No", "NO", "f", "false", "F", "False",
 func WithDefaults(options *apiv1.Container, jobEnv []string) (*apiv1.Container, error) {
 	site, err := readSettings(cmp.Or(os.Getenv("ENROOT_SYSCONF_PATH"), "/etc/enroot"))
 	lookUp := func(name string) *bool {
-		value := cmp.Or(findVariable(jobEnv, name), os.Getenv(name), site[name])
+		ofJob, _ := environ.Lookup(jobEnv, name)
+		value := cmp.Or(ofJob, os.Getenv(name), site[name])
 		if value == "" {
 			return nil
 		}
@@ -34,15 +36,6 @@ func WithDefaults(options *apiv1.Container, jobEnv []string) (*apiv1.Container, 
 	merged.MountHome = cmp.Or(merged.MountHome, lookUp("ENROOT_MOUNT_HOME"))
 	merged.RemapRoot = cmp.Or(merged.RemapRoot, lookUp("ENROOT_REMAP_ROOT"))
 	return merged, err
-}
-
-func findVariable(env []string, name string) string {
-	for _, entry := range slices.Backward(env) {
-		if value, found := strings.CutPrefix(entry, name+"="); found {
-			return value
-		}
-	}
-	return ""
 }
 
 // readSettings returns the values in enroot.conf and enroot.conf.d/*.conf by name. A later file overrides an earlier one.

@@ -12,6 +12,7 @@ import (
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 
+	"github.com/muster-hpc/muster/node/health"
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	"github.com/muster-hpc/muster/ops/host/procstat"
 )
@@ -96,18 +97,9 @@ func (l *stuckList) check() *apiv1.Condition {
 	var reasons []string
 	for _, p := range l.processes {
 		reasons = append(reasons, fmt.Sprintf("process %d (%s) of step %s waits in the kernel (%s)", p.PID, p.Name, p.Step, p.WaitsIn))
-		c.GpuMask = unionOfMasks(c.GpuMask, p.GPUs)
-		c.CpuMask = unionOfMasks(c.CpuMask, p.CPUs)
+		c.GpuMask = health.UnionOfMasks(c.GpuMask, p.GPUs)
+		c.CpuMask = health.UnionOfMasks(c.CpuMask, p.CPUs)
 	}
 	c.Reason = strings.Join(reasons, "; ")
 	return c
-}
-
-func unionOfMasks(a, b []uint64) []uint64 {
-	union := make([]uint64, max(len(a), len(b)))
-	copy(union, a)
-	for i, word := range b {
-		union[i] |= word
-	}
-	return union
 }

@@ -70,7 +70,7 @@ func Plan(r Request) (*supervisorv1.ProcessManager, error) {
 		OnDemand:     r.Options.GetMpi() == "",
 	}
 	if manager.Nodes > 1 {
-		secret := findSecret(r.Environment)
+		secret, _ := environ.Lookup(r.Environment, secretVariable)
 		if len(secret) < minSecretLength && manager.OnDemand {
 			return nil, nil // started by an older srun, or through the API
 		}
@@ -116,16 +116,6 @@ func ParentAddress(step *nodev1.DesiredStep) string {
 		return ""
 	}
 	return net.JoinHostPort(step.GetMasterAddress(), strconv.FormatUint(uint64(step.GetPmiPort()), 10))
-}
-
-// findSecret returns the last value of secretVariable.
-func findSecret(environment []string) string {
-	for _, variable := range slices.Backward(environment) {
-		if value, ok := strings.CutPrefix(variable, secretVariable+"="); ok {
-			return value
-		}
-	}
-	return ""
 }
 
 // deriveKey binds a secret to one placement of one step. Nodes of different releases must agree on the hashed text.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/muster-hpc/muster/node/environ"
 	"github.com/muster-hpc/muster/proto/textfmt"
 )
 
@@ -19,7 +20,7 @@ var (
 // HookScript makes a batch script read the file that the defaults name as BASH_ENV. Other shells ignore that variable, and the
 // profile of a login shell may replace it, as Lmod's does. The script keeps its line numbers and directives.
 func HookScript(script []byte, defaults []string) []byte {
-	file, _ := lookUp(defaults, "BASH_ENV")
+	file, _ := environ.Lookup(defaults, "BASH_ENV")
 	header := shellHeader.Find(script)
 	// Only muster start's file is known to suit every shell.
 	if !strings.HasSuffix(file, "/muster-hook.sh") || header == nil || plainBash.Match(script) {

@@ -3,6 +3,8 @@ package taskdefaults
 import (
 	"strings"
 	"testing"
+
+	"github.com/muster-hpc/muster/node/environ"
 )
 
 func TestOnlyShellsThatMayMissBashEnvAreHookedAndOnlyOnce(t *testing.T) {
@@ -25,7 +27,7 @@ func TestOnlyShellsThatMayMissBashEnvAreHookedAndOnlyOnce(t *testing.T) {
 func TestANodeReplacesAnotherNodesValueButNotTheUsers(t *testing.T) {
 	on := func(node string) []string { return []string{"DIR=" + node, nodeValuePrefix + "DIR=" + node} }
 	for want, submitted := range map[string][]string{"n3": on("n1"), "mine": append(on("n1"), "DIR=mine")} {
-		if got, _ := lookUp(Apply(Apply(submitted, on("n2")), on("n3")), "DIR"); got != want {
+		if got, _ := environ.Lookup(Apply(Apply(submitted, on("n2")), on("n3")), "DIR"); got != want {
 			t.Errorf("got %q, not %q", got, want)
 		}
 	}

@@ -3,6 +3,8 @@ package taskdefaults
 import (
 	"slices"
 	"strings"
+
+	"github.com/muster-hpc/muster/node/environ"
 )
 
 // searchPaths are the lists of directories that are merged. Every submission has a PATH, so a mere default would never apply.
@@ -20,8 +22,8 @@ func Apply(submitted, defaults []string) []string {
 	merged := slices.Clone(submitted)
 	for _, entry := range defaults {
 		name, value, _ := strings.Cut(entry, "=")
-		own, isSet := lookUp(submitted, name)
-		nodeValue, isPerNode := lookUp(submitted, nodeValuePrefix+name)
+		own, isSet := environ.Lookup(submitted, name)
+		nodeValue, isPerNode := environ.Lookup(submitted, nodeValuePrefix+name)
 		switch {
 		case !isSet, strings.HasPrefix(name, nodeValuePrefix), isPerNode && own == nodeValue:
 			merged = append(merged, entry)
@@ -39,20 +41,11 @@ func AddArray(environments [][]string, defaults []string) {
 	for i, environment := range environments {
 		for _, entry := range array {
 			name, _, _ := strings.Cut(entry, "=")
-			if _, isSet := lookUp(environment, name); !isSet {
+			if _, isSet := environ.Lookup(environment, name); !isSet {
 				environments[i] = append(environments[i], entry)
 			}
 		}
 	}
-}
-
-func lookUp(environment []string, name string) (value string, isSet bool) {
-	for _, entry := range slices.Backward(environment) {
-		if value, isSet = strings.CutPrefix(entry, name+"="); isSet {
-			return value, true
-		}
-	}
-	return "", false
 }
 
 // mergePaths inserts each missing directory of the node before those that the node searches later. So an image's /opt/conda/bin

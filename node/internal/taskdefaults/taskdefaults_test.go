@@ -3,6 +3,8 @@ package taskdefaults
 import (
 	"strings"
 	"testing"
+
+	"github.com/muster-hpc/muster/node/environ"
 )
 
 func TestASubmissionKeepsItsValuesAndGainsTheNodes(t *testing.T) {
@@ -16,7 +18,7 @@ func TestASubmissionKeepsItsValuesAndGainsTheNodes(t *testing.T) {
 		{"LD_LIBRARY_PATH=", "LD_LIBRARY_PATH=/nvidia:", "LD_LIBRARY_PATH", "/nvidia"},
 	} {
 		merged := Apply(strings.Fields(test.submitted), strings.Fields(test.defaults))
-		if got, _ := lookUp(merged, test.name); got != test.want {
+		if got, _ := environ.Lookup(merged, test.name); got != test.want {
 			t.Errorf("%+v: got %q", test, got)
 		}
 	}

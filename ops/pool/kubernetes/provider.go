@@ -117,33 +117,29 @@ func (p *Provider) ensureSecret(ctx context.Context, pod *corev1.Pod, token stri
 
 // Stop deletes the pods of the machines, with their template's grace period.
 func (p *Provider) Stop(ctx context.Context, machines []provider.Machine) error {
-	existing, err := p.listPods(ctx)
-	if err != nil {
-		return err
-	}
-	var pods []*corev1.Pod
-	for _, machine := range machines {
-		if pod, exists := existing[machine]; exists && pod.DeletionTimestamp == nil {
-			pods = append(pods, pod)
-		}
-	}
-	return p.deletePods(ctx, pods, nil)
+	isLive := func(pod *corev1.Pod) bool { return pod.DeletionTimestamp == nil }
+	return p.deleteMachines(ctx, machines, isLive, nil)
 }
 
 // Remove deletes Terminating pods without their kubelet's word, as `kubectl delete --force` does. A new pod beside the
 // old one would not do: the node's name would resolve to both.
 func (p *Provider) Remove(ctx context.Context, machines []provider.Machine) error {
+	isTerminating := func(pod *corev1.Pod) bool { return pod.DeletionTimestamp != nil }
+	return p.deleteMachines(ctx, machines, isTerminating, new(int64(0)))
+}
+
+func (p *Provider) deleteMachines(ctx context.Context, machines []provider.Machine, isChosen func(*corev1.Pod) bool, graceS *int64) error {
 	existing, err := p.listPods(ctx)
 	if err != nil {
 		return err
 	}
 	var pods []*corev1.Pod
 	for _, machine := range machines {
-		if pod, exists := existing[machine]; exists && pod.DeletionTimestamp != nil {
+		if pod, exists := existing[machine]; exists && isChosen(pod) {
 			pods = append(pods, pod)
 		}
 	}
-	return p.deletePods(ctx, pods, new(int64(0)))
+	return p.deletePods(ctx, pods, graceS)
 }
 
 // deletePods tries every pod, so that one that cannot be deleted does not keep the others alive. It returns the first error.

@@ -50,7 +50,7 @@ func (p *Provider) Start(ctx context.Context, gang provider.Gang) error {
 
 // Stop runs the suspend program.
 func (p *Provider) Stop(ctx context.Context, machines []provider.Machine) error {
-	return p.run(ctx, invocation{role: "suspend", program: p.Pool.GetPrograms().GetSuspend(), nodes: hostList(machines)})
+	return p.run(ctx, invocation{role: "suspend", program: p.Pool.GetPrograms().GetSuspend(), nodes: provider.HostList(machines)})
 }
 
 // ReportFailure runs the resume_fail program, if the pool has one.
@@ -59,15 +59,7 @@ func (p *Provider) ReportFailure(ctx context.Context, machines []provider.Machin
 	if program == "" {
 		return nil
 	}
-	return p.run(ctx, invocation{role: "resume_fail", program: program, nodes: hostList(machines)})
-}
-
-func hostList(machines []provider.Machine) string {
-	names := make([]string, len(machines))
-	for i, machine := range machines {
-		names[i] = machine.Name
-	}
-	return foldNames(names)
+	return p.run(ctx, invocation{role: "resume_fail", program: program, nodes: provider.HostList(machines)})
 }
 
 func foldNames(names []string) string {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // ErrNoCapacity is wrapped by an error of Start that says that the provider has no more machines, as with an exhausted quota.
@@ -108,4 +110,14 @@ type Status struct {
 	DrainedHosts string
 	// StopDeadline is when a Terminating machine should be gone; zero if that is not known.
 	StopDeadline time.Time
+}
+
+// HostList returns the sorted names of machines as a host list.
+func HostList(machines []Machine) string {
+	names := make([]string, len(machines))
+	for i, machine := range machines {
+		names[i] = machine.Name
+	}
+	notation.Sort(names)
+	return notation.Fold(names)
 }

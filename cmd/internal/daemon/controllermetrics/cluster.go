@@ -8,6 +8,7 @@ import (
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/identity"
 	"github.com/muster-hpc/muster/fsm/pools"
+	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/recovery"
 	"github.com/muster-hpc/muster/fsm/state"
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
@@ -80,7 +81,7 @@ func collectBackups(batch *metrics.Batch, view *fsm.View) {
 	if backups.GetKey() != nil && !schedule.GetDisabled() {
 		intervalS = schedule.GetIntervalS()
 		for _, outcome := range backups.Outcomes {
-			isInUse := outcome.Controller == "" || isController(view, outcome.Controller)
+			isInUse := outcome.Controller == "" || records.IsControllerName(view, outcome.Controller)
 			if isInUse && outcome.FailureMessage != "" {
 				failing++
 			}
@@ -88,15 +89,6 @@ func collectBackups(batch *metrics.Batch, view *fsm.View) {
 	}
 	batch.Gauge(backupInterval, float64(intervalS))
 	batch.Gauge(backupFailing, float64(failing))
-}
-
-func isController(view *fsm.View, name string) bool {
-	for member := range view.Members() {
-		if member.Name == name {
-			return true
-		}
-	}
-	return false
 }
 
 // collectHostCertificates covers hosts that are down or not scraped.

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/muster-hpc/muster/cmd/internal/slurm/format"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/record"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -26,12 +27,8 @@ type line struct {
 	isResizing bool
 }
 
-// field is a column.
-type field struct {
-	Name  string
-	Width int // negative: aligned to the left
-	Value func(*line) string
-}
+// field is a column. As a type of this package, it may be written without the names of its parts.
+type field format.Named[*line]
 
 // jobOnly hides a value in the lines of steps.
 func jobOnly(f func(*line) string) func(*line) string {

@@ -13,12 +13,8 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 )
 
-// field is a column.
-type field struct {
-	Name  string
-	Width int // negative: aligned to the left
-	Value func(*row) string
-}
+// field is a column. As a type of this package, it may be written without the names of its parts.
+type field format.Named[*row]
 
 // unmeasured is a figure that agents do not collect.
 func unmeasured(*row) string { return "0" }

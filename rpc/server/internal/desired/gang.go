@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -72,7 +73,7 @@ type stepLayout struct {
 }
 
 func newStepLayout(placement *apiv1.Placement) *stepLayout {
-	layout := &stepLayout{spots: make(map[uint32]spot, countNodes(placement))}
+	layout := &stepLayout{spots: make(map[uint32]spot, records.CountNodes(placement))}
 	for _, group := range placement.GetGroups() {
 		for within, number := range group.Nodes {
 			if first, isListed := layout.spots[number]; isListed {
@@ -84,13 +85,6 @@ func newStepLayout(placement *apiv1.Placement) *stepLayout {
 		}
 	}
 	return layout
-}
-
-func countNodes(placement *apiv1.Placement) (count int) {
-	for _, group := range placement.GetGroups() {
-		count += len(group.Nodes)
-	}
-	return count
 }
 
 // listID stands for the contents of a list in a view.
@@ -135,7 +129,7 @@ func (g *Gangs) layoutOf(step *apiv1.Step) *stepLayout {
 }
 
 func isWide(placement *apiv1.Placement) bool {
-	return len(placement.GetGroups()) >= wideNodes || countNodes(placement) >= wideNodes
+	return len(placement.GetGroups()) >= wideNodes || records.CountNodes(placement) >= wideNodes
 }
 
 // contains reports whether a list of the view has a node.

@@ -3,6 +3,7 @@ package desired
 import (
 	"slices"
 
+	"github.com/muster-hpc/muster/fsm/records"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/outage"
@@ -11,7 +12,7 @@ import (
 // watchedPeers returns the nodes to which a placement's node watches the network: the next two in rank order, and the opposite one.
 // That covers every pair of up to seven nodes, and any split of more into groups, at a cost that does not grow with the job.
 func watchedPeers(view desiredView, placement *apiv1.Placement, index int) []*nodev1.Peer {
-	count := countNodes(placement)
+	count := records.CountNodes(placement)
 	var peers []*nodev1.Peer
 	for _, distance := range slices.Compact([]int{1, 2, max(2, count/2)}) {
 		if distance >= count {

@@ -159,7 +159,7 @@ func ailments(n *apiv1.Node, to *sched.Node) {
 		switch c.Severity {
 		case apiv1.ConditionSeverity_CONDITION_SEVERITY_DEGRADED:
 			to.Degraded = to.Degraded || len(c.GpuMask) == 0
-			to.DegradedGPUs = union(to.DegradedGPUs, c.GpuMask)
+			to.DegradedGPUs = shape.Union(to.DegradedGPUs, c.GpuMask)
 		case apiv1.ConditionSeverity_CONDITION_SEVERITY_FAILED:
 			if whole { // It is drained, or would be if not too many were: then others are preferred.
 				to.Degraded = true
@@ -169,15 +169,6 @@ func ailments(n *apiv1.Node, to *sched.Node) {
 		case apiv1.ConditionSeverity_CONDITION_SEVERITY_INFO, apiv1.ConditionSeverity_CONDITION_SEVERITY_UNSPECIFIED:
 		}
 	}
-}
-
-func union(a sched.Mask, b []uint64) sched.Mask {
-	sum := make(sched.Mask, max(len(a), len(b)))
-	copy(sum, a)
-	for i, w := range b {
-		sum[i] |= w
-	}
-	return sum
 }
 
 func shares(list []*apiv1.GresShare) []sched.GresShare {
