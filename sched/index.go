@@ -2,6 +2,7 @@ package sched
 
 import (
 	"cmp"
+	"maps"
 	"math/bits"
 	"slices"
 )
@@ -89,10 +90,7 @@ func (v *View) rebuild() {
 	if old != nil {
 		x.generation = old.generation + 1
 	}
-	for _, n := range v.nodes {
-		x.nodes = append(x.nodes, n)
-	}
-	slices.SortFunc(x.nodes, besides)
+	x.nodes = slices.SortedFunc(maps.Values(v.nodes), besides)
 	maxGPUs, maxCPUs := 0, 0
 	for slot, n := range x.nodes {
 		n.slot = slot

@@ -49,7 +49,6 @@ func (s *gpuSums) fillRow(row *apiv1.UsageRow) {
 	const joulesPerKWh = 3.6e6
 	row.MaxGpuMemoryMb, row.GpuEnergyKwh = s.maxMemoryMB, float64(s.energyJ)/joulesPerKWh
 	if s.sampledMs > 0 {
-		utilization := min(float64(s.busyMs)/float64(s.sampledMs), 1)
-		row.GpuUtilization = &utilization
+		row.GpuUtilization = new(min(float64(s.busyMs)/float64(s.sampledMs), 1))
 	}
 }

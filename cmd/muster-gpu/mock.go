@@ -310,14 +310,12 @@ func (h pretendedHost) cpus(pci string) string {
 }
 
 func (h pretendedHost) onBus() *uint32 {
-	n := uint32(len(h.p.server.Devices))
-	return &n
+	return new(uint32(len(h.p.server.Devices)))
 }
 
 // capability numbers as the driver does: one for each GPU and GPU instance, and one for each of up to 8 compute instances.
 func (h pretendedHost) capability(minor, gpuInstance, computeInstance int) *uint32 {
-	n := uint32(3 + minor*135 + gpuInstance*9 + 1 + computeInstance)
-	return &n
+	return new(uint32(3 + minor*135 + gpuInstance*9 + 1 + computeInstance))
 }
 
 func (h pretendedHost) imex() *nodev1.GpuImex { return h.p.faults.Imex }

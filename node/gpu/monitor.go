@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -359,11 +360,7 @@ func (m *Monitor) findings(now time.Time) []Finding {
 			found = append(found, f)
 		}
 	}
-	for k := range m.since {
-		if !seen[k] {
-			delete(m.since, k)
-		}
-	}
+	maps.DeleteFunc(m.since, func(k string, _ time.Time) bool { return !seen[k] })
 	for i := range found {
 		k := key(found[i])
 		if _, known := m.since[k]; !known {

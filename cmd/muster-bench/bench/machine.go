@@ -11,7 +11,10 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // Machine is what the machine does without Muster; figures compare as ratios to it.
@@ -98,26 +101,17 @@ func measureEcho(ctx context.Context) (float64, error) {
 
 // parallel runs f by n callers and adds up what they did. The first error ends it.
 func parallel(ctx context.Context, n int, f func(ctx context.Context, caller int) (int, error)) (int, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var group sync.WaitGroup
-	var mu sync.Mutex
-	var sum int
-	var first error
+	group, ctx := errgroup.WithContext(ctx)
+	var sum atomic.Int64
 	for i := range n {
-		group.Go(func() {
+		group.Go(func() error {
 			done, err := f(ctx, i)
-			mu.Lock()
-			defer mu.Unlock()
-			sum += done
-			if err != nil && first == nil {
-				first = err
-				cancel()
-			}
+			sum.Add(int64(done))
+			return err
 		})
 	}
-	group.Wait()
-	return sum, first
+	err := group.Wait()
+	return int(sum.Load()), err
 }
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

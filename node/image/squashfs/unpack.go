@@ -62,8 +62,7 @@ func (f *File) Unpack(ctx context.Context, root string, reserve func(total int64
 		}
 		return whileStopped(command.Process, func() error { return reserve(size.overhead + written) })
 	})
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = explainExit(exit, messages.String())
 	}
 	return cmp.Or(ctx.Err(), f.checkUnchanged(), err)
@@ -102,8 +101,7 @@ func (f *File) estimateSize(ctx context.Context, program string) (sizeEstimate, 
 		_ = command.Process.Kill()
 	}
 	err = command.Wait()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = explainExit(exit, messages.String())
 	}
 	return size, cmp.Or(ctx.Err(), listErr, err)

@@ -178,11 +178,10 @@ func (c *Checker) CheckCheckpointDir(ctx context.Context, order *nodev1.DesiredA
 
 // FaultOf returns the outage in an error; nil if there is none.
 func FaultOf(err error) *apiv1.StorageFault {
-	var fault *storage.Fault
-	if !errors.As(err, &fault) {
-		return nil
+	if fault, ok := errors.AsType[*storage.Fault](err); ok {
+		return fault.Report
 	}
-	return fault.Report
+	return nil
 }
 
 // Explain marks the report of a failed step if an outage or a lack of space explains the failure. cause is why the agent could not
