@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/ops/host/clustertime"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc"
@@ -168,7 +169,7 @@ func build(direct Direct) *Client {
 		nodeScheme:  nodeScheme,
 		clusterName: direct.ClusterName,
 		nodeName:    direct.NodeName,
-		line:        syncLine{wakeups: make(chan struct{}, 1)},
+		line:        syncLine{wakeups: wake.NewSignal()},
 	}
 	c.balance = newBalancer(direct.Controllers, scheme, controllers, c.credentials, direct.Timeout, log)
 	c.balance.cluster, c.balance.patient = direct.ClusterName, direct.Patient

@@ -15,6 +15,7 @@ import (
 	"connectrpc.com/connect/v2"
 	"golang.org/x/sys/unix"
 
+	"github.com/muster-hpc/muster/ops/host/wake"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
 	"github.com/muster-hpc/muster/proto/muster/node/v1/nodev1connect"
 	"github.com/muster-hpc/muster/rpc/errdetail"
@@ -39,8 +40,8 @@ type syncLine struct {
 	notBefore time.Time
 	// clusterNodes is from the last peer book, and belongs to the reader.
 	clusterNodes uint32
-	// wakeups has room for one signal, and never changes.
-	wakeups chan struct{}
+	// wakeups never changes.
+	wakeups wake.Signal
 }
 
 // Wakeups receives when the controller that has let an agent rest (SyncResponse.rest_ms) asks for its next Sync, or is gone.
@@ -138,10 +139,7 @@ func (l *syncLine) wake(life context.Context) {
 	if life.Err() != nil {
 		return
 	}
-	select {
-	case l.wakeups <- struct{}{}:
-	default:
-	}
+	l.wakeups.Notify()
 }
 
 // wakeAfterBreak spreads the agents of a controller that has stopped. If all came at once, they would delay the election.

@@ -30,6 +30,16 @@ func (s Signal) Wait(ctx context.Context) bool {
 	}
 }
 
+// IsClosed reports whether a channel on which nothing is sent has been closed. It never blocks.
+func IsClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
 // Sleep waits for d. It returns false if ctx has ended.
 func Sleep(ctx context.Context, d time.Duration) bool { return SleepOrWake(ctx, d, nil) }
 

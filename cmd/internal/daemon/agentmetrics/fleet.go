@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
 	"github.com/muster-hpc/muster/rpc"
 )
@@ -21,7 +22,7 @@ type Fleet struct {
 func NewFleet(provider *metrics.Provider, names []string) (*Fleet, error) {
 	f := &Fleet{provider: provider}
 	for _, name := range names {
-		f.nodes = append(f.nodes, &Node{name: name, fleet: f, ordersChanged: make(chan struct{}, 1)})
+		f.nodes = append(f.nodes, &Node{name: name, fleet: f, ordersChanged: wake.NewSignal()})
 	}
 	if provider == nil {
 		return f, nil

@@ -7,6 +7,7 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 
+	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/ops/pki"
 	"github.com/muster-hpc/muster/ops/telemetry/metrics"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -43,8 +44,8 @@ type Node struct {
 
 	isConnected                        atomic.Bool
 	renewals, expirations, failedSyncs atomic.Uint64
-	// ordersChanged has capacity 1, and wakes WriteGPUJobMap.
-	ordersChanged chan struct{}
+	// ordersChanged wakes WriteGPUJobMap.
+	ordersChanged wake.Signal
 }
 
 // Opened begins the node's metrics.
@@ -71,10 +72,7 @@ func (n *Node) SettingsChanged(settings *apiv1.Settings) { n.settings.Store(sett
 // OrdersChanged is part of node.Observer.
 func (n *Node) OrdersChanged(orders []*nodev1.DesiredAttempt) {
 	n.orders.Store(&orders)
-	select {
-	case n.ordersChanged <- struct{}{}:
-	default:
-	}
+	n.ordersChanged.Notify()
 }
 
 // Serve adds /healthz, /readyz and /metrics to the handler of the agent's port, and has guard's calls counted.

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/muster-hpc/muster/cmd/internal/host/startcheck"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/proto/notation"
 )
 
@@ -57,11 +58,4 @@ func (s *step) findUnlaunched(nodes []string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return s.hasReported[node] })
 }
 
-func (s *step) hasExited() bool {
-	select {
-	case <-s.exited:
-		return true
-	default:
-		return false
-	}
-}
+func (s *step) hasExited() bool { return wake.IsClosed(s.exited) }

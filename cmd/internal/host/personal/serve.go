@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/errdetail"
@@ -146,14 +147,7 @@ func (w *watcher) awaitWork(ctx, interrupted context.Context) (_ outcome, left t
 }
 
 // isEnding reports whether Slurm has sent SIGTERM. Tasks may have got it too, so that a job's end does not show that its work is done.
-func (c *coordinator) isEnding() bool {
-	select {
-	case <-c.step.ending:
-		return true
-	default:
-		return false
-	}
-}
+func (c *coordinator) isEnding() bool { return wake.IsClosed(c.step.ending) }
 
 // vacate gives the jobs notice, unless the members do, and waits until they have left the nodes. They stay in the
 // queue. If that fails, the next allocation requeues them.

@@ -32,10 +32,7 @@ func (s source) forJoiner() wholelines.Source {
 func (p *printer) join(at source, data []byte) {
 	p.lines.Write(at.forJoiner(), data)
 	if p.lines.IsWaiting() {
-		select {
-		case p.lineWaits <- struct{}{}:
-		default:
-		}
+		p.lineWaits.Notify()
 	}
 }
 

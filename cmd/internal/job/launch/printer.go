@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/muster-hpc/muster/cmd/internal/job/wholelines"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 )
@@ -28,7 +29,7 @@ type printer struct {
 
 	// lines is nil unless Options.joinsLines. lineWaits wakes showUnfinishedLines.
 	lines     *wholelines.Joiner
-	lineWaits chan struct{}
+	lineWaits wake.Signal
 }
 
 func newPrinter(o Options, tasks uint32) *printer {
@@ -41,7 +42,7 @@ func newPrinter(o Options, tasks uint32) *printer {
 	}
 	p := &printer{options: o, width: width, partial: map[source][]byte{}, failed: make(chan struct{})}
 	if o.joinsLines(tasks) {
-		p.lines, p.lineWaits = wholelines.New(o.Stdout, o.Stderr, p.put), make(chan struct{}, 1)
+		p.lines, p.lineWaits = wholelines.New(o.Stdout, o.Stderr, p.put), wake.NewSignal()
 	}
 	return p
 }

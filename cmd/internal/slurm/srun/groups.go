@@ -203,7 +203,7 @@ func (g *groupSet) keepRunning(ctx context.Context, index uint32, signals <-chan
 		isLost := step.GetState() == apiv1.StepState_STEP_STATE_NODE_FAIL
 		hasFailed := step.GetState() == apiv1.StepState_STEP_STATE_FAILED || step.GetState() == apiv1.StepState_STEP_STATE_OUT_OF_MEMORY
 		switch {
-		case isClosed(g.stopped) || isClosed(g.signalled) || hasCompleted:
+		case wake.IsClosed(g.stopped) || wake.IsClosed(g.signalled) || hasCompleted:
 			return code
 		case !isLost && !hasFailed && g.wasReleased(ctx, index):
 			return 0
@@ -241,7 +241,7 @@ func (g *groupSet) pause(d time.Duration) bool {
 	case <-g.signalled:
 	case <-time.After(d):
 	}
-	return !isClosed(g.stopped) && !isClosed(g.signalled)
+	return !wake.IsClosed(g.stopped) && !wake.IsClosed(g.signalled)
 }
 
 // awaitRelease waits until the job has been released. It returns false if every group is held or has completed before that.
@@ -326,7 +326,7 @@ func (g *groupSet) newRun(group *apiv1.StepGroup, signals <-chan os.Signal) (*ru
 // awaitEnd returns a step's final record. Only the controllers know why its tasks have failed, and what follows.
 func (g *groupSet) awaitEnd(ctx context.Context, step *apiv1.Step) *apiv1.Step {
 	question := &apiv1.GetStepRequest{JobId: step.JobId, Attempt: step.Attempt, StepId: step.Id, WaitEndMs: uint32(endPoll.Milliseconds())}
-	for !isClosed(g.signalled) && !isClosed(g.stopped) {
+	for !wake.IsClosed(g.signalled) && !wake.IsClosed(g.stopped) {
 		answer, err := g.cluster.Jobs().GetStep(ctx, question)
 		switch {
 		case answer.GetStep().GetState() > apiv1.StepState_STEP_STATE_RUNNING && answer.Step.Diagnosis.GetDeadline() == nil:
@@ -366,13 +366,4 @@ func (g *groupRun) stopSignal() <-chan struct{} {
 		return nil
 	}
 	return g.stopped
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/request"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/submit"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/errdetail"
@@ -258,7 +259,7 @@ func (r *run) follow(ctx context.Context, cluster session.Cluster, placed placed
 	if errors.Is(err, launch.ErrOutput) || errors.Is(err, launch.ErrInput) {
 		control.end(context.WithoutCancel(ctx))
 	}
-	if err == nil && !whole && !isClosed(leaving) {
+	if err == nil && !whole && !wake.IsClosed(leaving) {
 		awaitRelease(ctx, cluster, outcome.Step)
 	}
 	return outcome, control.left(err)

@@ -7,12 +7,13 @@ import (
 
 	"github.com/muster-hpc/muster/cmd/internal/slurm/follow"
 	"github.com/muster-hpc/muster/cmd/internal/slurm/session"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 )
 
 // changes tells when something of a job has changed that may leave room for a step.
 type changes struct {
-	seen chan struct{} // has one value when something has
+	seen wake.Signal   // has one value when something has
 	over chan struct{} // closed when watching is pointless
 	err  error         // why, then
 	stop func()
@@ -21,7 +22,7 @@ type changes struct {
 // changes begins to watch the enclosing job. The present state counts as a change: the step that was in the way may have ended before.
 func (r *run) changes(ctx context.Context, cluster session.Cluster) *changes {
 	ctx, cancel := context.WithCancel(ctx)
-	c := &changes{seen: make(chan struct{}, 1), over: make(chan struct{})}
+	c := &changes{seen: wake.NewSignal(), over: make(chan struct{})}
 	first := true
 	var group sync.WaitGroup
 	group.Go(func() {
@@ -30,10 +31,7 @@ func (r *run) changes(ctx context.Context, cluster session.Cluster) *changes {
 				return
 			}
 			first = false
-			select {
-			case c.seen <- struct{}{}:
-			default: // it is known
-			}
+			c.seen.Notify()
 		})
 		if ctx.Err() == nil {
 			c.err = err

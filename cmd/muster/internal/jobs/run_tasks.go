@@ -71,24 +71,11 @@ func endAfterFirstTask(ctx context.Context, a *cli.App, c *client.Client, o *lau
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
-	first := make(chan struct{}, 1)
-	o.FirstEnd = func() {
-		select {
-		case first <- struct{}{}:
-		default: // the time runs already
-		}
-	}
+	first := wake.NewSignal()
+	o.FirstEnd = first.Notify
 	go func() {
 		defer close(done)
-		for {
-			select {
-			case <-first:
-			case <-ctx.Done():
-				return
-			}
-			if !wake.Sleep(ctx, limit) {
-				return
-			}
+		for first.Wait(ctx) && wake.Sleep(ctx, limit) {
 			fmt.Fprintf(a.ErrOut, "muster run: the first task ended %v ago: ending the others\n", limit)
 			_, err := c.Jobs().CancelJobs(ctx, &apiv1.CancelJobsRequest{RequestId: client.NewRequestID(), Filter: &apiv1.JobFilter{JobIds: []uint32{o.Job}}})
 			if err != nil && ctx.Err() == nil {

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect/v2"
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
+	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
 	"github.com/muster-hpc/muster/proto/notation"
@@ -96,10 +97,7 @@ func (j *job) await(ctx context.Context, name string, judge func(*apiv1.RoleStat
 			return nil, err
 		default:
 			lastAttempt = 0 // The count starts again, because replicas cannot be reported as ready during an outage.
-			select {
-			case <-ctx.Done():
-			case <-time.After(outagePause):
-			}
+			wake.Sleep(ctx, outagePause)
 			continue
 		}
 		next := judge(role)
