@@ -217,7 +217,7 @@ var outside = []struct {
 	{"go.etcd.io/bbolt", []string{"fsm/replica", "fsm/history"}},
 	{"connectrpc.com/connect", []string{"rpc", "node/serve", "node/lease/extension", "ops/console", "proto/muster", "e2e", "cmd"}},
 	{"maragu.dev/gomponents", []string{"ops/console"}},
-	{"github.com/chromedp", []string{"e2e"}},
+	{"github.com/chromedp", []string{"e2e", "cmd/muster-bench/chromium"}},
 	{"github.com/hanwen/go-fuse", []string{"e2e"}},
 	{"github.com/NVIDIA/go-nvml", []string{"node/gpu", "cmd/muster-gpu"}},
 	{"github.com/coreos/go-oidc", []string{"rpc/internal/oidcauth", "ops/console/internal/session", "e2e"}},

@@ -85,7 +85,7 @@ func (c *consoleRun) measurePages(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	browser, err := chromium.Start(ctx, filepath.Join(c.dir, "chromium"))
+	browser, err := chromium.Start(ctx)
 	if err != nil {
 		return err
 	}
