@@ -56,8 +56,6 @@ type Saves struct {
 	Pointer string
 	// FiltersNames is set if it ignores a name in its directory that is not a checkpoint's.
 	FiltersNames bool
-	// RecordsBest is set if its checkpoints name the best model so far.
-	RecordsBest bool
 }
 
 // Flag is an option on a command line that keeps a job from resuming.

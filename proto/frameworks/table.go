@@ -13,7 +13,7 @@ var All = []Framework{
 	{
 		Name:  "nemo",
 		Log:   Log{"reduced_train_loss:", `global_step: \d`, FatalNaN},
-		Saves: Saves{Format: apiv1.CheckpointFormat_CHECKPOINT_FORMAT_NEMO, FiltersNames: true, RecordsBest: true},
+		Saves: Saves{Format: apiv1.CheckpointFormat_CHECKPOINT_FORMAT_NEMO, FiltersNames: true},
 		HarmfulFlags: []Flag{
 			{Pattern: `exp_manager\.create_checkpoint_callback` + off, Effect: "turns saving off; set it to true"},
 			{Pattern: `exp_manager\.resume_if_exists` + off, Effect: "makes a restart start over; set it to true", IsOverridable: true},
@@ -22,7 +22,7 @@ var All = []Framework{
 	{
 		Name: "hf", Word: "--per_device_train_batch_size",
 		Log:   Log{"{'loss'", `\{'loss': `, FatalNaN | ZeroForNaN | StepInBar | CoarseCounter},
-		Saves: Saves{Format: apiv1.CheckpointFormat_CHECKPOINT_FORMAT_HF_TRAINER, FiltersNames: true, RecordsBest: true},
+		Saves: Saves{Format: apiv1.CheckpointFormat_CHECKPOINT_FORMAT_HF_TRAINER, FiltersNames: true},
 		HarmfulFlags: []Flag{
 			{Pattern: `--save[-_]strategy` + off, Effect: "turns saving off; set it to steps"},
 			{Pattern: `--save[-_]only[-_]model` + on, Effect: "saves no optimizer state to resume from; remove it"},
@@ -38,7 +38,7 @@ var All = []Framework{
 	{
 		Name: "lightning", Word: "--trainer.",
 		Log:          Log{"v_num", `epoch \d+.* \d+(?:/|it )`, OptionalLoss},
-		Saves:        Saves{Format: apiv1.CheckpointFormat_CHECKPOINT_FORMAT_LIGHTNING, FiltersNames: true, RecordsBest: true},
+		Saves:        Saves{Format: apiv1.CheckpointFormat_CHECKPOINT_FORMAT_LIGHTNING, FiltersNames: true},
 		HarmfulFlags: []Flag{{Pattern: `--trainer\.enable_checkpointing` + off, Effect: "turns saving off; set it to true"}},
 		Remedies: Remedies{
 			Save:   "add the callback ModelCheckpoint(DIR, every_n_train_steps=N, save_last=True)",
