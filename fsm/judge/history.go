@@ -182,7 +182,7 @@ func (t training) isFollowedBy(p *process) bool {
 		return saved > 0 && p.saves[0].Step > saved
 	}
 	logged := t.highest(func(own *process) uint64 { return own.reached.GetLoggedStep() })
-	leapsAhead := logged > t[0].first && p.first > max(logged, saved)+logged-t[0].first // No interval between lines is as long.
+	leapsAhead := logged > t[0].first && p.first > max(logged, saved)+logged-t[0].first                   // No interval between lines is as long.
 	return t[0].first > 0 && p.first > t[0].first && (p.first > saved || saved > 2*logged) && !leapsAhead // Saves may count samples.
 }
 
