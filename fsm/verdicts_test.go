@@ -19,8 +19,10 @@ import (
 // saves at every tenth step. The directory "-" is one that Muster does not see. One with the steps "0-0" shows none.
 type judgedRun struct {
 	*scriptRun
-	usesSrun  bool
-	processes uint32
+	usesSrun bool
+	// hidesSteps is set if no log is recognised, and followsError while the output has an error that no steps have followed.
+	hidesSteps, followsError bool
+	processes                uint32
 	// pauseMs precedes and follows the steps of each process.
 	pauseMs int64
 }
@@ -44,7 +46,10 @@ func (s *judgedRun) play(process string) {
 	s.ms += s.pauseMs
 	s.processes++
 	p := &apiv1.TrainingProcess{Id: uint64(s.processes), Pid: s.processes, StepId: step.Id, StartTime: s.stamp(), FirstStep: first}
-	if last > 0 {
+	if s.hidesSteps {
+		p.FirstStep = 0
+	} else if last > 0 {
+		p.FollowsError, s.followsError = s.followsError, false
 		s.logSteps(first)
 		p.Reached = &apiv1.TrainingEnd{Step: last, LoggedStep: last, TotalSteps: total}
 	}
@@ -54,7 +59,14 @@ func (s *judgedRun) play(process string) {
 	}
 	s.ms += s.pauseMs
 	p.LastSignTime, p.EndTime, p.Exit = s.stamp(), s.stamp(), processExits[end]
-	if s.tell(p); s.usesSrun {
+	if end == "runs" {
+		p.EndTime = nil
+	}
+	s.followsError = s.followsError || end == "crashed"
+	if isShown := p.Reached != nil || p.Directory != 0 || p.Exit.GetCode()+p.Exit.GetSignal() != 0; isShown {
+		s.tell(p)
+	}
+	if s.usesSrun && end != "runs" {
 		s.exit(step, 0)
 	}
 }
@@ -68,22 +80,29 @@ func (s *judgedRun) judge() bool {
 	return verdict != nil
 }
 
-// playAttempt takes processes that are separated by commas. The last one may instead be "error", an uncaught one in the
-// script's output, or "requeue". The script exits with 0.
+// playAttempt takes processes and other events, separated by commas. The script exits with 0, unless one of them says otherwise.
 func (s *judgedRun) playAttempt(processes string) {
 	end := &logv1.StepEnded{StepId: BatchStep, Exits: exits(0, 1, 0, 0)}
+	s.followsError = false
 	for process := range strings.SplitSeq(processes, ", ") {
 		switch process {
 		case "":
+		case "idle": // The program finds nothing left to train.
+			s.play("- 0-0 ok")
 		case "error":
 			end.FirstError = s.raised("BUG")
 			end.FirstError.EndsOutput = true
 		case "a printed error":
-			end.FirstError = s.raised("PROBE")
+			end.FirstError, s.followsError = s.raised("PROBE"), true
+		case "exit 1":
+			end.Exits = exits(0, 1, 1, 0)
 		case "node dies":
 			s.must(member, &logv1.EndAttempt{JobId: s.job, Fence: s.fence, Failure: records.ClassHardware})
 		default:
 			s.play(process)
+			if !s.followsError { // A node dismisses an error that steps have followed.
+				end.FirstError = nil
+			}
 		}
 	}
 	s.tell(end)
@@ -127,11 +146,11 @@ func TestAJobCompletesOnlyIfItsTrainingHasEndedWell(t *testing.T) {
 		"killed behind a pipe":              {"a 1-25 killed: PENDING", "a 21-40 ok: COMPLETED"},
 		"killed right after a save":         {"a 1-20 killed: PENDING", "a 21-40 ok: COMPLETED"},
 		"a crash after its total is saved":  {"a 1-40/40 crashed: COMPLETED"},
-		"a crash after its last save":       {"a 1-40 crashed: PENDING", ": COMPLETED"},
+		"a crash after its last save":       {"a 1-40 crashed: PENDING", "idle: COMPLETED"},
 		"a retry":                           {"a 1-25 crashed, a 21-40 ok: COMPLETED"},
 		"a retry in a new directory":        {"a 1-25/40 crashed, b 21-40/40 ok: COMPLETED"},
 		"a retry with unseen saves":         {"- 1-25 crashed, - 21-40 ok: COMPLETED"},
-		"a retry before the first save":     {"a 1-3 crashed, a 1-40 ok: PENDING", ": COMPLETED"},
+		"a retry before the first save":     {"a 1-3 crashed, a 1-40 ok: PENDING", "idle: COMPLETED"},
 		"a new directory at each start":     {"a 1-25 killed: PENDING", "b 1-15, node dies: PENDING", "c 11-40 ok: COMPLETED"},
 		"an unknown exit at its total":      {"- 1-40/40 unknown: COMPLETED"},
 		"an unknown exit without a total":   {"a 1-25 unknown: COMPLETED"},

@@ -103,7 +103,10 @@ func (q *inquiry) takeIdle(t training, bad *process) {
 	closeCalls := keep(ledger.ListCloseCalls(q.v, q.v.Job(q.a.JobId)), func(c *apiv1.Checkpoint) bool { return slices.Contains(bad.saves, c) })
 	hasFailedStep := slices.ContainsFunc(q.listUnexplained(), scripts.HasFailed)
 	hasTrainedUnseen := len(q.latest) == 0 && (q.a.FiniteLoss != nil || q.a.LocalCheckpoint.GetAttempt() == q.a.Number)
+	lacksItsSrun := bad.step.Id != state.BatchStep && q.v.Step(q.a.JobId, q.a.Number, 0) == nil
 	switch {
+	case lacksItsSrun && !q.hasError(bad) && !bad.hasDiverged() && !scripts.IsWhole(bad.reached):
+		q.wasSkipped = true
 	case hasTrainedUnseen || q.history.mayBeRetried(t) && !q.hasError(bad):
 		return
 	case len(closeCalls) > 0:

@@ -21,6 +21,8 @@ type history struct {
 	// latest are the processes of the attempt that is judged, and strays its stray crashes.
 	latest, strays []*process
 	earlierStrays  []*process
+	// all has the processes of all attempts.
+	all []*process
 }
 
 // readHistory goes back to the last time that a person has vouched for the job's state. An ending counts only if heeds says so.
@@ -36,8 +38,11 @@ func readHistory(v *state.View, latest *apiv1.Attempt, heeds func(apiv1.FindingK
 		}
 	}
 	h := &history{}
+	for _, a := range attempts {
+		h.all = append(h.all, listProcesses(v, a)...)
+	}
 	for _, a := range slices.Backward(attempts) {
-		h.latest = listProcesses(v, a)
+		h.latest = keep(h.all, func(p *process) bool { return p.attempt == a })
 		judgeEndings(v, a, h.latest, heeds)
 		h.earlierStrays, h.strays = append(h.earlierStrays, h.strays...), listStrays(v, a, h.latest)
 		h.latest = keep(h.latest, func(p *process) bool {
@@ -79,8 +84,10 @@ func (p *process) isCopy(all []*process) bool {
 	}
 	last := p.saves[len(p.saves)-1]
 	hasState := slices.ContainsFunc(p.saves, func(c *apiv1.Checkpoint) bool { return !c.WeightsOnly })
+	followsCrash := slices.ContainsFunc(all, func(other *process) bool { return other.ending.isBad() && other.precedes(p) })
 	return slices.ContainsFunc(all, func(other *process) bool {
-		hasSameStep := last.Step == other.savedStep() && (last.Step > 0 || other.reached != nil)
+		// Stages often have the same length, and one that follows a crash must not be missed.
+		hasSameStep := last.Step == other.savedStep() && (last.Step > 0 || other.reached != nil) && (!followsCrash || other.ending.isBad())
 		isBeside := other.reached != nil && slices.Contains(other.directories, checkpoint.HashDirectory(last.Path))
 		return other.precedes(p) && (!hasState || hasSameStep || isBeside && p.isGuessed())
 	})
@@ -101,17 +108,15 @@ func (p *process) isMirror(all []*process) bool {
 // add gives a process to the first training that passes one of the tests, in their order.
 func (h *history) add(v *state.View, p *process) {
 	isUntaken := func(t training) bool { return t.last().attempt != p.attempt }
+	mayGoOn := func(t training) bool { return isUntaken(t) && t.isOpen() && !h.mayBeAnother(t, p) }
 	for _, isOwn := range []func(training) bool{
 		func(t training) bool { return t.savesWith(p) },
 		func(t training) bool { return h.hasReplica(t, p) },
-		func(t training) bool { return t.isOpen() && t.last().precedes(p) && t.isRetriedBy(p) },
+		func(t training) bool { return t.hasSaved() && (t.isRetriedBy(p) || mayGoOn(t) && t.isFollowedBy(p)) },
+		func(t training) bool { return t.isRetriedBy(p) },
 		func(t training) bool { return isUntaken(t) && len(p.directories) == 0 && t.isFollowedBy(p) },
 		// A restarted script comes to its first unfinished training, which may save in a new directory at each start.
-		func(t training) bool {
-			followsCrash := p.followsFailure && slices.ContainsFunc(h.strays, func(stray *process) bool { return stray.precedes(p) })
-			mayBeNextStage := t.hasSaved() && len(p.directories) > 0 && (followsCrash || (p.followsFailure || t.mayBeIdle()) && !t.isFollowedBy(p))
-			return isUntaken(t) && t.isOpen() && !mayBeNextStage && (!h.mayBeRetried(t) || h.hasShownAll(v, t, p))
-		},
+		func(t training) bool { return mayGoOn(t) && (!h.mayBeRetried(t) || h.hasShownAll(v, t, p)) },
 	} {
 		if at := slices.IndexFunc(h.trainings, isOwn); at >= 0 {
 			h.trainings[at] = append(h.trainings[at], p)
@@ -121,6 +126,26 @@ func (h *history) add(v *state.View, p *process) {
 	if !h.addAfterStray(v, p) {
 		h.trainings = append(h.trainings, training{p})
 	}
+}
+
+// mayBeAnother reports whether something speaks against a process being the one that goes on with an unfinished training.
+func (h *history) mayBeAnother(t training, p *process) bool {
+	if !t.isFollowedBy(p) && h.findStrayBefore(t, p) != nil && p != h.latest[len(h.latest)-1] {
+		return true
+	}
+	isPassed := func(later training) bool { // The script has come to a later training already, or does so now.
+		mayResume := later.isOpen() && later.highest((*process).savedStep) > 0 && later.isFollowedBy(p)
+		hasCome := later.last().attempt == p.attempt && later.last().precedes(p) || mayResume
+		return later[0].attempt != p.attempt && t.last().precedes(later[0]) && hasCome
+	}
+	if slices.ContainsFunc(h.trainings, isPassed) {
+		return true
+	}
+	if !t.hasSaved() || len(p.directories) == 0 {
+		return false
+	}
+	keepsDirectory := slices.ContainsFunc(h.all, func(later *process) bool { return p.precedes(later) && t.savesWith(later) })
+	return keepsDirectory || p.followsFailure && h.followsStray(p) || (p.followsFailure || t.mayBeIdle()) && !t.isFollowedBy(p)
 }
 
 // mayBeRetried reports whether nothing tells if what followed a training's crash in its attempt was a retry or the next stage.
@@ -138,7 +163,10 @@ func (h *history) hasShownAll(v *state.View, t training, p *process) bool {
 	precedesKnown := slices.ContainsFunc(h.latest, func(later *process) bool {
 		return p.precedes(later) && slices.ContainsFunc(h.trainings, func(known training) bool { return known.savesWith(later) })
 	})
-	return precedesKnown || hasScriptSucceeded(v, t.last().attempt)
+	awaitsLater := slices.ContainsFunc(h.trainings, func(known training) bool {
+		return t.last().precedes(known[0]) && known.last().attempt != p.attempt && known.isOpen() && p != h.latest[len(h.latest)-1]
+	})
+	return precedesKnown || awaitsLater || hasScriptSucceeded(v, t.last().attempt)
 }
 
 func hasScriptSucceeded(v *state.View, a *apiv1.Attempt) bool {
@@ -182,17 +210,18 @@ func (t training) isFollowedBy(p *process) bool {
 		return saved > 0 && p.saves[0].Step > saved
 	}
 	logged := t.highest(func(own *process) uint64 { return own.reached.GetLoggedStep() })
-	leapsAhead := logged > t[0].first && p.first > max(logged, saved)+logged-t[0].first                   // No interval between lines is as long.
-	return t[0].first > 0 && p.first > t[0].first && (p.first > saved || saved > 2*logged) && !leapsAhead // Saves may count samples.
+	leapsAhead := logged > t[0].first && p.first > max(logged, saved)+logged-t[0].first // No interval between lines is as long.
+	savesCountSamples := saved > 2*logged
+	return t[0].first > 0 && p.first > t[0].first && (p.first > saved || savesCountSamples) && !leapsAhead
 }
 
-// isRetriedBy is for a later process that shares no directory with the training.
+// isRetriedBy is for a process that shares no directory with the training.
 func (t training) isRetriedBy(p *process) bool {
 	role, before := p.step.Spec.Role, t.last().step
 	hasLostStep := before != p.step && before.State != apiv1.StepState_STEP_STATE_COMPLETED
 	isRestartedRole := role != nil && before.Spec.Role != nil && *role == *before.Spec.Role && hasLostStep
 	hasSameTotal := t.total() == p.reached.GetTotalSteps() && (t.total() > 0 || len(p.directories) == 0 || !t.hasSaved())
-	return isRestartedRole || t.isFollowedBy(p) && hasSameTotal
+	return t.isOpen() && t.last().precedes(p) && (isRestartedRole || t.isFollowedBy(p) && hasSameTotal)
 }
 
 // findUnrepaired returns a process that has ended badly, and that none has gone on from; nil if there is none. If before is not

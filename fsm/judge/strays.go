@@ -46,17 +46,27 @@ func wasKilled(s *apiv1.Step) bool {
 	return slices.ContainsFunc(s.Exits, func(x *apiv1.TaskExit) bool { return x.Signal != 0 && scripts.IsOtherError(x) && !x.EndedBySupervisor })
 }
 
-// addAfterStray begins a training with a stray of an earlier attempt, if a new process must be the one that had crashed there. It
-// reports whether it has.
-func (h *history) addAfterStray(v *state.View, p *process) bool {
-	if slices.ContainsFunc(h.strays, func(again *process) bool { return again.precedes(p) }) {
-		return false
+func (h *history) followsStray(p *process) bool {
+	return slices.ContainsFunc(h.strays, func(stray *process) bool { return stray.precedes(p) })
+}
+
+// findStrayBefore returns a stray of an earlier attempt that has preceded a training, and not a new process; nil if there is none.
+func (h *history) findStrayBefore(t training, p *process) *process {
+	for _, stray := range h.earlierStrays {
+		if t[0].attempt == stray.attempt && stray.precedes(t[0]) && !h.followsStray(p) {
+			return stray
+		}
 	}
-	for i, stray := range h.earlierStrays {
-		at := slices.IndexFunc(h.trainings, func(t training) bool { return t[0].attempt == stray.attempt && stray.precedes(t[0]) })
-		if at >= 0 && h.hasShownAll(v, training{stray}, p) {
+	return nil
+}
+
+// addAfterStray begins a training with such a stray, if a new process must be the one that had crashed there. It reports whether
+// it has.
+func (h *history) addAfterStray(v *state.View, p *process) bool {
+	for at, t := range h.trainings {
+		if stray := h.findStrayBefore(t, p); stray != nil && h.hasShownAll(v, training{stray}, p) {
 			h.trainings = slices.Insert(h.trainings, at, training{stray, p})
-			h.earlierStrays = keep(h.earlierStrays[i:], stray.precedes)
+			h.earlierStrays = keep(h.earlierStrays, stray.precedes)
 			return true
 		}
 	}

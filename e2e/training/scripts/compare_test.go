@@ -83,7 +83,7 @@ func compare(t *testing.T, site site, seed uint64, note func(remark string)) {
 	isWorse := len(c.findWorse(auto, plain)) > 0 || len(c.findWorse(autoHit, plainHit)) > 0
 	if isWorse && len(script.declarations) > 0 && !script.has("undeclared") {
 		note("need " + strings.Join(script.declarations, " and "))
-		policy := strings.Join(script.declarations, "\n") + "\n"
+		policy := strings.ReplaceAll(strings.Join(slices.Sorted(slices.Values(script.declarations)), "\n"), "}\nresponses: {", ", ") + "\n"
 		auto = submit("declared", submission{mode: protectedMode, policy: policy})
 		autoHit = submit("declared-hit", submission{mode: protectedMode, fault: script.fault, policy: policy})
 		await(auto, autoHit)

@@ -81,7 +81,7 @@ func (s *script) findExcuse(f fault, policy string) string {
 		return untrainedExcuse
 	case isDeath && s.hidesDeaths():
 		return hiddenExcuse
-	case f.kind == "nan" && strings.Contains(policy, nansOnlyWarn):
+	case f.kind == "nan" && strings.Contains(policy, "nan-loss: warn"), strings.Contains(policy, "failed-step: warn"):
 		return toldExcuse
 	case f.kind == "nan" && s.hidesNaN:
 		return nanExcuse

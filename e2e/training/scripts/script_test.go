@@ -15,7 +15,7 @@ const standstillS, shortWaitS, longWaitS = 36, 20, 60
 // unrecognisedFormat is a line from which Muster reads no step.
 const unrecognisedFormat = "finished shard {step}"
 
-const nansOnlyWarn = "responses: {nan-loss: warn, nan-weights: warn}"
+const nansOnlyWarn, failuresOnlyWarn = "responses: {nan-loss: warn, nan-weights: warn}", "responses: {failed-step: warn}"
 
 // script is what a seed composes.
 type script struct {
@@ -230,6 +230,9 @@ func (s *script) chooseContinuation() {
 		s.prologue = append(s.prologue, "if grep -q ^ended record; then exit; fi",
 			"if "+mayGoOn+"; then sbatch --dependency="+dependency+" job.sh; fi")
 		s.afterLaunch = []string{"if [ $code = 3 ]; then exit; fi"}
+		if s.has("oversized trial") { // Its marker keeps the trial from being tried again, and so from being given up.
+			s.declare(failuresOnlyWarn)
+		}
 	case "requeues itself":
 		s.afterLaunch = []string{"if [ $code = 3 ] && " + mayGoOn + "; then " + requeue + "; fi"}
 	case "requeues on failure":

@@ -79,7 +79,7 @@ func (s *script) chooseFault() {
 	case "crash-at-exit":
 		s.fault.step = 40
 		if s.has("stops early") { // A restart that trains no further looks like one that a marker has cut short.
-			s.declare("responses: {failed-step: warn}")
+			s.declare(failuresOnlyWarn)
 		}
 	case "nan":
 		if s.has("sweep") && s.has("no srun") && s.has("no directory") { // Muster can neither move its saves nor kill it alone.

@@ -88,19 +88,22 @@ func compareBools(a, b bool) int {
 // noteTurns finds the processes that have run other trainings before their own, and so are older than it is. A shell that
 // turns into its last command is one. w.mu is held.
 func (w *Watch) noteTurns() {
-	firstSigns := map[*process]time.Time{}
+	trailsOf := map[*process][]*trail{}
 	for _, t := range w.trails {
-		if owner := t.findOwner(); owner != nil && (firstSigns[owner].IsZero() || t.shownBy.Before(firstSigns[owner])) {
-			firstSigns[owner] = t.shownBy
-		}
+		owner := t.findOwner()
+		trailsOf[owner] = append(trailsOf[owner], t)
 	}
 	for _, child := range w.all {
-		_, hasTrained := firstSigns[child]
+		hasTrained := len(trailsOf[child]) > 0
+		mayPrecede := func(t *trail) bool { return t.shownBy.Before(child.end) }
+		follows := func(t *trail) bool { return t.lastSign.After(child.end) }
 		if !child.hasExited() || !hasTrained && !child.hasCrashed() {
 			continue
 		}
 		for p := child.parent; p != nil; p = p.parent {
-			if child.end.Before(firstSigns[p]) && child.end.After(p.turn) {
+			trainsAfter := slices.ContainsFunc(trailsOf[p], follows) && !slices.ContainsFunc(trailsOf[p], mayPrecede)
+			// A data loader's worker may crash before the first steps of its parent have been read.
+			if trainsAfter && child.end.After(p.turn) && (hasTrained || !p.hasWrittenDuring(child)) {
 				p.turn = child.end
 			}
 		}
