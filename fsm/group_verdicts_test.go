@@ -40,7 +40,7 @@ func (g *judgedGroups) start(index, restarts uint32) {
 	g.trainers[index] = &apiv1.TrainingProcess{Id: uint64(g.processes), Pid: g.processes, StepId: g.steps[index].Id, StartTime: g.stamp()}
 }
 
-// play takes "srun", "stage", "requeue", "saves DIRECTORY STEP", "restarts GROUP", or "END GROUP [STEP[/TOTAL]]".
+// play takes "srun", "stage [GROUP]", "requeue", "saves DIRECTORY STEP", "restarts GROUP", or "END GROUP [STEP[/TOTAL]]".
 // Only the end "crashed" fails the group's step.
 func (g *judgedGroups) play(event string) {
 	var verb, subject string
@@ -56,9 +56,13 @@ func (g *judgedGroups) play(event string) {
 		g.trainers[0].Directory = checkpoint.HashDirectory("/out/" + subject + "/any")
 		g.tell(g.trainers[0])
 		g.save("/out/"+subject, last)
-	case "stage": // All trainers crash, and their steps go on.
+	case "stage": // One trainer crashes, or all do, and the steps go on.
 		for index, p := range g.trainers {
-			p.Reached, p.EndTime, p.Exit = &apiv1.TrainingEnd{LoggedStep: 15}, g.stamp(), processExits["crashed"]
+			if p.Reached = (&apiv1.TrainingEnd{LoggedStep: 15}); subject != "" && subject != fmt.Sprint(index) {
+				g.report(uint32(index+1), g.job, g.fence, p)
+				continue
+			}
+			p.EndTime, p.Exit = g.stamp(), processExits["crashed"]
 			g.report(uint32(index+1), g.job, g.fence, p)
 			g.trainers[index] = &apiv1.TrainingProcess{Id: p.Id + 100, Pid: p.Pid + 100, StepId: p.StepId, StartTime: g.stamp()}
 		}
@@ -146,6 +150,7 @@ func TestReplicaGroupsAreJudgedAsOneTraining(t *testing.T) {
 		"the second stage crashes":        {"ok 0 40, ok 1 40, ok 2 40, srun, crashed 0 15, crashed 1 15, crashed 2 15: PENDING"},
 		"a group misses the first stage":  {"saves a 10, crashed 1 15, saves a 40, ok 0 40, ok 2 40, srun, saves b 10, ok 0 10, ok 1 10, ok 2 10: COMPLETED"},
 		"stages share a step":             {"saves a 10, stage, saves b 5: EARLY PENDING b/step-5"},
+		"one group goes on alone":         {"saves a 10, stage 0, saves b 5: EARLY PENDING b/step-5"},
 		"all groups miss the first stage": {"saves a 10, crashed 0 15, crashed 1 15, crashed 2 15, srun, saves b 5: EARLY PENDING b/step-5"},
 	} {
 		g := startJudgedGroups(t)

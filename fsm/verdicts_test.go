@@ -94,6 +94,8 @@ func (s *judgedRun) playAttempt(processes string) {
 			end.FirstError.EndsOutput = true
 		case "a printed error":
 			end.FirstError, s.followsError = s.raised("PROBE"), true
+		case "steps": // No process is known for them.
+			s.logSteps(1)
 		case "exit 1":
 			end.Exits = exits(0, 1, 1, 0)
 		case "node dies":
@@ -159,6 +161,7 @@ func TestAJobCompletesOnlyIfItsTrainingHasEndedWell(t *testing.T) {
 		"a probe's error, and then nothing": {"a 1-25 killed: PENDING", "a printed error: PENDING", "a printed error: HELD"},
 		"a marker then skips it":            {"a 1-25 killed: PENDING", ": HELD"},
 		"a marker after no save at all":     {"a 1-3 killed: PENDING", ": HELD"},
+		"only a crash shows the process":    {"steps, - 0-0 killed: PENDING", "error: PENDING"},
 		"a crash before any training":       {"error: PENDING", "error: HELD"},
 		"a probe that always fails":         {"- 0-0 crashed, a 1-40 ok: PENDING", "- 0-0 crashed: COMPLETED"},
 		"a probe that fails once":           {"- 0-0 crashed, a 1-40 ok: PENDING", ": COMPLETED"},
@@ -181,6 +184,7 @@ func TestNoSaveThatFollowsAnUnrepairedCrashIsUsed(t *testing.T) {
 		"a probe always crashes, and saves nothing": {
 			"- 1-3 crashed, - 1-5 ok, b 1-20 ok: PENDING", "- 1-3 crashed, - 1-5 ok: HELD",
 		},
+		"a smoke test is always killed": {"- 1-3 killed, b 1-20 ok: PENDING", "- 1-3 killed, idle: HELD"},
 		"its saves are not found": {
 			"- 1-25 crashed, b 1-20 ok: PENDING", "- 21-40 ok: PENDING" + stale,
 		},

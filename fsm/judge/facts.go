@@ -60,6 +60,9 @@ func inquire(v *state.View, a *apiv1.Attempt, heeds func(apiv1.FindingKind) bool
 	})
 	q.endsInError = len(q.givenUp) == 0 && q.findsLateError()
 	q.hasStray = len(q.givenUp) == 0 && len(q.strays) > 0 && (q.hasTrained || q.declaresSaves())
+	if len(q.trainings) == 0 && q.lastRule == strayCrash { // No other process can have been the training.
+		q.hasTrained = false
+	}
 	isFree := func(later *apiv1.Job) bool { return len(later.Spec.Dependencies) == 0 && q.isContinuedBy(later) }
 	q.hasSuccessor = q.findSuccessor() != 0 || (q.culprit != nil || q.endsInError || q.hasStray || len(q.open) > 0) &&
 		scripts.FindSuccessorSince(v, v.Job(a.JobId), a.StartTime.Seconds, isFree) != 0
@@ -79,7 +82,7 @@ func (q *inquiry) takeEnding(t training, bad *process) {
 		q.wasInterrupted = true
 	case bad.ending.isTorn:
 		q.hasTornSave = true
-	case q.history.mayBeRetried(t) && !trainings.HasSweep(q.v, q.a.JobId):
+	case (q.history.mayBeRetried(t) || q.lastRule == doubtfulRetry && !t.hasSaved()) && !trainings.HasSweep(q.v, q.a.JobId):
 		q.facts.mayBeRetried = true
 	default:
 		q.hasCrashed = true

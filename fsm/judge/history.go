@@ -289,7 +289,9 @@ func (h *history) beginsAnew(stage int, p, first *process) bool {
 // gradeStaleness says how sure it is that a process of a later training has begun while the base was unfinished.
 func (h *history) gradeStaleness(base, later training, p *process) grade {
 	bad := base.findUnrepaired(p)
-	overlaps := func(own *process) bool { return slices.ContainsFunc(later, own.overlaps) }
+	overlaps := func(own *process) bool { // Replica groups go through their stages each at its own pace.
+		return slices.ContainsFunc(later, func(other *process) bool { return own.overlaps(other) && !own.isReplicaOf(other) })
+	}
 	if bad == nil || slices.ContainsFunc(base, overlaps) {
 		return unsupported
 	}
