@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,6 +24,8 @@ type judgedRun struct {
 	// hidesSteps is set if no log is recognised, and followsError while the output has an error that no steps have followed.
 	hidesSteps, followsError bool
 	processes                uint32
+	// samplesPerStep is set if saves are numbered by samples.
+	samplesPerStep uint64
 	// pauseMs precedes and follows the steps of each process.
 	pauseMs int64
 }
@@ -54,7 +57,7 @@ func (s *judgedRun) play(process string) {
 		p.Reached = &apiv1.TrainingEnd{Step: last, LoggedStep: last, TotalSteps: total}
 	}
 	for saved := (first + 9) / 10 * 10; saved <= last && directory != "-"; saved += 10 {
-		s.save("/out/"+directory, saved)
+		s.save("/out/"+directory, saved*cmp.Or(s.samplesPerStep, 1))
 		p.Directory = checkpoint.HashDirectory("/out/" + directory + "/any")
 	}
 	s.ms += s.pauseMs
@@ -220,6 +223,13 @@ func TestATrialThatKeepsFailingIsGivenUp(t *testing.T) {
 		"at its start":                {"- 0-0 killed, b 1-20 ok: PENDING", "a 1-40 ok: COMPLETED"},
 		"it gets further":             {"a 1-15 killed: PENDING", "a 11-25 killed: PENDING", "a 21-35 killed: PENDING", "a 31-40 ok: COMPLETED"},
 	})
+}
+
+func TestALaterFirstStepProvesNoRetryIfSavesCountSamples(t *testing.T) {
+	t.Parallel()
+	s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false)
+	s.samplesPerStep = 2048
+	s.expect("a stage", []string{"a 1-12 crashed, - 5-40 ok: PENDING"})
 }
 
 func TestAnUndeclaredSweepIsHeldWithTheLineToAdd(t *testing.T) {

@@ -220,7 +220,8 @@ func (t training) isRetriedBy(p *process) bool {
 	role, before := p.step.Spec.Role, t.last().step
 	hasLostStep := before != p.step && before.State != apiv1.StepState_STEP_STATE_COMPLETED
 	isRestartedRole := role != nil && before.Spec.Role != nil && *role == *before.Spec.Role && hasLostStep
-	hasSameTotal := t.total() == p.reached.GetTotalSteps() && (t.total() > 0 || len(p.directories) == 0 || !t.hasSaved())
+	mayBeUnseen := len(p.directories) == 0 && p.first > t.highest((*process).savedStep) // Saves that count samples prove nothing.
+	hasSameTotal := t.total() == p.reached.GetTotalSteps() && (t.total() > 0 || mayBeUnseen || !t.hasSaved())
 	return t.isOpen() && t.last().precedes(p) && (isRestartedRole || t.isFollowedBy(p) && hasSameTotal)
 }
 
