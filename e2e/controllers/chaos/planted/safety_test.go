@@ -23,8 +23,12 @@ var safetyBugs = map[string]safetyBug{
 		"fsm", "TestAJobCompletesOnlyIfItsTrainingHasEndedWell",
 	},
 	"a stage builds on one that crashed at its start": {
-		replacement{"fsm/judge/strays.go", "at >= 0 && h.hasShownAll(v, training{stray}, p)", "OLD && !BUG"},
+		replacement{"fsm/judge/strays.go", "stray != nil && h.hasShownAll(v, training{stray}, p)", "OLD && !BUG"},
 		"fsm", "TestNoSaveThatFollowsAnUnrepairedCrashIsUsed",
+	},
+	"a script that skips its only srun completes": {
+		replacement{"fsm/judge/facts.go", "lacksItsSrun && !q.hasError(bad)", "OLD && !BUG"},
+		"fsm", "TestModelledScriptsCompleteOnlyWithTheRightWeights",
 	},
 	"a diverged save is inherited": {
 		replacement{"fsm/ledger/inherit.go", "HasDiverged(e) && !acceptsNaN", "OLD && !BUG"},
