@@ -84,7 +84,8 @@ func MayBeginWithOther(v *state.View, a *apiv1.Attempt) bool {
 	if a.Resume == nil || !before.GetHasSeveral() && !before.GetHasFinished() {
 		return false
 	}
-	return before.SharesStep || a.Resume.Found || !hasSrun(v, a.JobId, a.Resume.Attempt, a.Resume.Path)
+	runsNoSrun := v.Step(a.JobId, a.Number, 0) == nil
+	return before.SharesStep || a.Resume.Found || runsNoSrun && !hasSrun(v, a.JobId, a.Resume.Attempt, a.Resume.Path)
 }
 
 // hasSrun reports whether a verdict has found that an srun of an attempt has written a save.
