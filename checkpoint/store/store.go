@@ -214,7 +214,8 @@ func (r *Request) declared() (dirs []string) {
 
 func (r *Request) known() known {
 	return known{
-		Format: r.Format, Since: r.Since, Spared: slices.Collect(maps.Keys(r.Settled)), Writing: r.Writing, LikelyRanks: r.LikelyRanks,
+		Format: r.Format, Since: r.Since, Spared: slices.Collect(maps.Keys(r.Settled)),
+		Writing: r.Writing, LikelyRanks: r.LikelyRanks,
 		SamplesWeights: r.SamplesWeights, IsShallow: r.IsShallow, Layout: r.Layout, KeepsTimes: r.KeepsTimes,
 		Depth: r.Depth, Recorded: r.Recorded, Rejected: r.Rejected, Torn: r.Torn,
 	}

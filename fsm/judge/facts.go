@@ -132,7 +132,8 @@ func (q *inquiry) isGivenUp(t training, bad *process) bool {
 	mayBeCured := kind == apiv1.ErrorKind_ERROR_KIND_NODE || kind == apiv1.ErrorKind_ERROR_KIND_SERVICE
 	isTornInSight := func(c *apiv1.Checkpoint) bool { return isTorn(c) && c.AsidePath == "" }
 	hasLoadedBadSave := bad.attempt != q.a && (bad.hasDiverged() || slices.ContainsFunc(bad.saves, isTornInSight))
-	wasTried := bad.attempt == q.a || len(q.strays) > 0 || q.v.Step(q.a.JobId, q.a.Number, state.BatchStep).GetFirstError().GetEndsOutput()
+	endsInError := q.v.Step(q.a.JobId, q.a.Number, state.BatchStep).GetFirstError().GetEndsOutput()
+	wasTried := bad.attempt == q.a || len(q.strays) > 0 || endsInError
 	if !trainings.HasSweep(q.v, q.a.JobId) || bad.ending.finding == policy.InterruptedRun || mayBeCured || hasLoadedBadSave || !wasTried {
 		return false
 	}

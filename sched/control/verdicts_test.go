@@ -45,7 +45,7 @@ func TestANewLeaderJudgesWhatTheOldOneLeftAndNoSuccessorOvertakesIt(t *testing.T
 				r.eventually(time.Minute, "the training runs", r.running(job))
 				agents[0].tidy.Store(true)
 
-				// No verdict commits for now, so the old leader dies without one, and the new one plans before it has one.
+				// Verdicts are refused, so the old leader dies without one, and the new one plans before it has one.
 				refuseVerdicts := func(refuses bool) {
 					r.log.mu.Lock()
 					defer r.log.mu.Unlock()

@@ -23,7 +23,8 @@ func CompareReported(v *state.View, a *apiv1.Attempt, steps []uint64) *apiv1.Att
 	}
 	// Steps that may be another training's can show only that a bad save was loaded. CompareSaved finds a program that goes back.
 	named, first, mayBeOther := cmp.Or(a.LocalResume, a.Resume), steps[0], trainings.MayBeginWithOther(v, a)
-	if first+1 < named.GetStep() && !mayBeOther && !goesOnByOtherCounter(v, a, named, first) { // Some count steps from 0, and saves from 1.
+	isEarlier := first+1 < named.GetStep() // Some count steps from 0, and saves from 1.
+	if isEarlier && !mayBeOther && !goesOnByOtherCounter(v, a, named, first) {
 		return resumedEarlier("reported", first, named.Step)
 	}
 	if len(steps) < 2 || steps[1] <= first {

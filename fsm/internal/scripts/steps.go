@@ -61,7 +61,8 @@ func NumberGroupSruns(v *state.View, a *apiv1.Attempt) map[uint32]int {
 	return ofStep
 }
 
-// IsOutlivedGroup reports whether a step is that of a failed replica group, which was restarted or stopped while the others went on.
+// IsOutlivedGroup reports whether a step is that of a failed replica group, which was restarted or stopped while
+// the others went on.
 func IsOutlivedGroup(s *apiv1.Step) bool {
 	action := s.Diagnosis.GetAction()
 	return (action == records.ActionInPlace || action == records.ActionHold) && s.Spec.Role == nil

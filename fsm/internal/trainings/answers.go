@@ -77,8 +77,9 @@ func ResumesOtherTraining(v *state.View, a *apiv1.Attempt) bool {
 	return a.Verdict.GetResumesFinished()
 }
 
-// MayBeginWithOther reports whether an attempt's first steps may be those of another training than the one that its resume point
-// is for. If that one has an srun to itself, GiveOwnCheckpoint tells them apart instead. It is false for a job that is not judged.
+// MayBeginWithOther reports whether an attempt's first steps may be those of another training than the one that its
+// resume point is for. If that one has an srun to itself, GiveOwnCheckpoint tells them apart instead. It is false for a
+// job that is not judged.
 func MayBeginWithOther(v *state.View, a *apiv1.Attempt) bool {
 	before := records.LastStartedBefore(v, a).GetVerdict()
 	if a.Resume == nil || !before.GetHasSeveral() && !before.GetHasFinished() {

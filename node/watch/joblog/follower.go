@@ -249,7 +249,9 @@ func (f *Follower) Run(ctx context.Context) {
 		}
 		f.runRound(ctx, q)
 		// A round reads only one line of a shared file, and it takes several to tell a divergence from an overflow.
-		if slices.ContainsFunc(f.files.all, func(file *file) bool { return file.sharing.isOn() && file.scanner.EndsInNaN() }) {
+		// Only the first node hurries, because thousands may append to that file.
+		isInDoubt := func(file *file) bool { return file.sharing.isOn() && file.scanner.EndsInNaN() }
+		if f.cfg.IsFirstNode && slices.ContainsFunc(f.files.all, isInDoubt) {
 			poll.Reset()
 		}
 		if q.read != nil {

@@ -141,7 +141,8 @@ func (c *call) showEvents(ctx context.Context, words []string) int {
 		c.s.Line("warning: events that ended before %s are not kept; try `muster failures`", c.formatEventTime(from))
 	}
 	isThisCluster := session.NamesCluster(q.clusters, c.cluster.ClusterName())
-	events := slices.DeleteFunc(answer.Events.GetEvents(), func(e *apiv1.NodeEvent) bool { return !isThisCluster || !q.selects(e) })
+	isUnwanted := func(e *apiv1.NodeEvent) bool { return !isThisCluster || !q.selects(e) }
+	events := slices.DeleteFunc(answer.Events.GetEvents(), isUnwanted)
 	if err := layout.Write(c.s.Stdout, events); err != nil {
 		return c.s.Wrong(err)
 	}
