@@ -17,8 +17,8 @@ type judgedGroups struct {
 	*judgedRun
 	steps    [3]*apiv1.Step
 	trainers [3]*apiv1.TrainingProcess
-	// hasRaised is set if a group's error is in the script's output.
-	hasRaised bool
+	// lastError is that in the script's output; it may be nil.
+	lastError *apiv1.ProgramError
 }
 
 func withGroups(spec *apiv1.JobSpec) {
@@ -40,7 +40,7 @@ func (g *judgedGroups) start(index, restarts uint32) {
 	g.trainers[index] = &apiv1.TrainingProcess{Id: uint64(g.processes), Pid: g.processes, StepId: g.steps[index].Id, StartTime: g.stamp()}
 }
 
-// play takes "srun", "stage [GROUP]", "requeue", "saves DIRECTORY STEP", "restarts GROUP", or "END GROUP [STEP[/TOTAL]]".
+// play takes "srun", "stage [GROUP]", "requeue", "error", "saves DIRECTORY STEP", "restarts GROUP", or "END GROUP [STEP[/TOTAL]]".
 // Only the end "crashed" fails the group's step.
 func (g *judgedGroups) play(event string) {
 	var verb, subject string
@@ -66,6 +66,9 @@ func (g *judgedGroups) play(event string) {
 			g.report(uint32(index+1), g.job, g.fence, p)
 			g.trainers[index] = &apiv1.TrainingProcess{Id: p.Id + 100, Pid: p.Pid + 100, StepId: p.StepId, StartTime: g.stamp()}
 		}
+	case "error": // It is the script's own, and ends its output.
+		g.lastError = g.raised("OTHER_BUG")
+		g.lastError.EndsOutput = true
 	case "requeue":
 		g.requeueItself()
 	case "restarts":
@@ -86,7 +89,8 @@ func (g *judgedGroups) end(index uint32, how string, reached *apiv1.TrainingEnd)
 		g.report(index+1, g.job, g.fence, p)
 	}
 	if end.ElapsedMs = uint64(g.ms); how == "crashed" {
-		end.Exits, end.FirstError, g.hasRaised = exits(0, 1, 1, 0), g.raised("BUG"), true
+		end.Exits, end.FirstError, g.lastError = exits(0, 1, 1, 0), g.raised("BUG"), g.raised("BUG")
+		g.lastError.EndsOutput = true
 	}
 	g.report(index+1, g.job, g.fence, end)
 	g.reportChecks(index + 1)
@@ -94,7 +98,7 @@ func (g *judgedGroups) end(index uint32, how string, reached *apiv1.TrainingEnd)
 
 // playAttempt returns the job's state, or EARLY if a verdict has not waited for the script's end. The script exits with 0.
 func (g *judgedGroups) playAttempt(events string) (outcome string) {
-	g.ms, g.hasRaised = g.ms+100_000, false
+	g.ms, g.lastError = g.ms+100_000, nil
 	g.fence = g.rig.start(g.job, g.placement(0xff, 0xf, 1, 2, 3))
 	for event := range strings.SplitSeq("srun, "+events, ", ") {
 		if g.play(event); judge.MayActEarly(g.check(), g.attempt()) && g.judge() && g.hasEnded() {
@@ -102,10 +106,7 @@ func (g *judgedGroups) playAttempt(events string) (outcome string) {
 			break
 		}
 	}
-	end := &logv1.StepEnded{StepId: BatchStep, Exits: exits(0, 1, 0, 0)}
-	if g.hasRaised {
-		end.FirstError = g.raised("BUG")
-	}
+	end := &logv1.StepEnded{StepId: BatchStep, Exits: exits(0, 1, 0, 0), FirstError: g.lastError}
 	if g.tell(end); g.attempt().AwaitsVerdict {
 		g.judge()
 	}
@@ -137,6 +138,7 @@ func TestReplicaGroupsAreJudgedAsOneTraining(t *testing.T) {
 		"the saver restarts":              {"saves a 10, crashed 0 15, restarts 0, " + finish},
 		"a group crashes at its start":    {"crashed 1, restarts 1, " + finish},
 		"a group stays down":              {"saves a 10, crashed 1 15/40, saves a 40, ok 0 40, ok 2 40: COMPLETED"},
+		"an error follows its restart":    {"saves a 10, crashed 1 15, restarts 1, saves a 40, ok 0 40, ok 1 40, ok 2 40, error: PENDING"},
 		"it stays down, and none saves":   {"crashed 1 15/40, ok 0 40/40, ok 2 40/40: COMPLETED"},
 		"the saver stays down":            {"saves a 10, crashed 0 15, ok 1 40, ok 2 40: PENDING", finish},
 		"all crash":                       {"saves a 10, crashed 0 15, crashed 1 15, crashed 2 15: PENDING", finish},
@@ -171,6 +173,17 @@ func TestAGroupDoesNotRestartAloneFromASaveThatItMayHaveTorn(t *testing.T) {
 		g.playAttempt("saves a 30, " + events + ", crashed 0 40")
 		if d := g.check().Step(g.job, 1, 0).Diagnosis; d.GetAction() != want {
 			t.Errorf("after %s the diagnosis is %s", events, text(d))
+		}
+	}
+}
+
+func TestTheJobRestartsIfTheGroupThatSavesCannotStartAgain(t *testing.T) {
+	t.Parallel()
+	for group, want := range []apiv1.RecoveryAction{actionFail, actionInPlace} {
+		g := startJudgedGroups(t)
+		g.playAttempt(fmt.Sprintf("saves a 10, crashed %d 20, restarts %[1]d, crashed %[1]d", group))
+		if d := g.check().Step(g.job, 1, 3).Diagnosis; d.GetAction() != want || group == 0 && len(d.BlamedNodes) > 0 {
+			t.Errorf("the diagnosis of group %d is %s", group, text(d))
 		}
 	}
 }

@@ -225,6 +225,30 @@ func TestATrialThatKeepsFailingIsGivenUp(t *testing.T) {
 	})
 }
 
+func TestAKilledProcessCostsARestartAlsoIfNothingIsKnownToTrain(t *testing.T) {
+	t.Parallel()
+	s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false, func(spec *apiv1.JobSpec) { spec.Checkpoint = nil })
+	s.expect("no directory", []string{"- 0-0 killed: PENDING", "- 0-0 killed: COMPLETED"})
+}
+
+func TestTheExitOfATaskOutweighsAnErrorInTheScriptsOutput(t *testing.T) {
+	t.Parallel()
+	for command, want := range map[string]string{"train": "COMPLETED", "hostname": "PENDING"} {
+		s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, true)
+		step, start := s.srun("train"), s.stamp()
+		s.save("/out/a", 40)
+		s.tell(&apiv1.TrainingProcess{
+			Id: 1, Pid: 1, StepId: step.Id, IsTask: true, StartTime: start, EndTime: s.stamp(), Exit: processExits["killed"],
+			Reached: &apiv1.TrainingEnd{Step: 40, LoggedStep: 40},
+		})
+		s.exit(step, 137)
+		s.playAttempt("")
+		s.beginAfterMoves()
+		s.exit(s.srun(command), 0)
+		s.expect(command, []string{"a printed error: " + want})
+	}
+}
+
 func TestALaterFirstStepProvesNoRetryIfSavesCountSamples(t *testing.T) {
 	t.Parallel()
 	s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false)

@@ -59,7 +59,7 @@ func inquire(v *state.View, a *apiv1.Attempt, heeds func(apiv1.FindingKind) bool
 		return s.FirstError.GetEndsOutput() || s.Id != state.BatchStep && (s.FirstError != nil || scripts.HasFailed(s))
 	})
 	q.endsInError = len(q.givenUp) == 0 && q.findsLateError()
-	q.hasStray = len(q.givenUp) == 0 && len(q.strays) > 0 && (q.hasTrained || q.declaresSaves())
+	q.hasStray = len(q.givenUp) == 0 && len(q.strays) > 0
 	if len(q.trainings) == 0 && q.lastRule == strayCrash { // No other process can have been the training.
 		q.hasTrained = false
 	}
@@ -164,10 +164,23 @@ func (q *inquiry) listUnexplained() []*apiv1.Step {
 
 // hasError reports whether something has crashed that may have been the successor of an earlier attempt's process, at its start.
 func (q *inquiry) hasError(earlier *process) bool {
+	if q.hasRepeatedWell(earlier) {
+		return false
+	}
 	return len(q.strays) > 0 || slices.ContainsFunc(q.listUnexplained(), func(s *apiv1.Step) bool {
 		isHarmless := !s.FirstError.GetEndsOutput() && earlier.step.Id != s.Id && haveSameError(s, q.v.Step(s.JobId, earlier.attempt.Number, s.Id))
 		return s.FirstError != nil && !isHarmless || wasKilled(s)
 	})
+}
+
+// hasRepeatedWell reports whether a process was the task of an srun whose exact command has run again, and has exited with 0.
+func (q *inquiry) hasRepeatedWell(earlier *process) bool {
+	job := q.v.Job(q.a.JobId)
+	command := scripts.CommandOf(job, earlier.attempt, earlier.step)
+	repeats := keep(slices.Collect(q.v.AttemptSteps(job.Id, q.a.Number)), func(s *apiv1.Step) bool {
+		return s.Id != state.BatchStep && slices.Equal(scripts.CommandOf(job, q.a, s), command)
+	})
+	return earlier.record.GetIsTask() && len(repeats) == 1 && repeats[0].State == apiv1.StepState_STEP_STATE_COMPLETED
 }
 
 // haveSameError takes steps that may be nil.
@@ -177,10 +190,11 @@ func haveSameError(s, other *apiv1.Step) bool {
 
 // findsLateError reports whether the output shows an error that no training has followed. Its process may have gone unseen.
 func (q *inquiry) findsLateError() bool {
-	if slices.ContainsFunc(slices.Collect(q.v.AttemptSteps(q.a.JobId, q.a.Number)), scripts.IsOutlivedGroup) {
-		return false // The script's output has that group's error.
-	}
 	script, lastStep := q.v.Step(q.a.JobId, q.a.Number, state.BatchStep), records.LastWorkStep(q.v, q.a.JobId, q.a.Number)
+	if outlived := keep(slices.Collect(q.v.AttemptSteps(q.a.JobId, q.a.Number)), scripts.IsOutlivedGroup); len(outlived) > 0 {
+		// The script's output has the errors of those groups too.
+		return script.GetFirstError().GetEndsOutput() && !slices.ContainsFunc(outlived, func(s *apiv1.Step) bool { return haveSameError(s, script) })
+	}
 	e := cmp.Or(lastStep.GetFirstError(), script.GetFirstError())
 	if len(q.latest) == 0 {
 		isAtStart := q.v.Now().Seconds-q.a.StartTime.Seconds < int64(q.v.Settings().ProgressAfterS)

@@ -145,7 +145,7 @@ func (s *script) chooseTrainings() {
 		s.chooseSweep()
 	case "overlap":
 		s.program = strings.Replace(s.program, "srun", "srun --overlap", 1)
-		s.soundTrainings = []string{"small", "large"}
+		s.soundTrainings, s.flags = []string{"small", "large"}, append(s.flags, "--beside", "2")
 		s.body = []string{"run --name small & first=$!", "run --name large & second=$!", "wait $first $second"}
 	}
 }

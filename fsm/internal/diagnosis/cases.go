@@ -206,6 +206,7 @@ func OfGroup(v *state.View, step *apiv1.Step, found *apiv1.Diagnosis) Case {
 	c.FailedAtStart = c.Progress == NoProgress
 	c.Error, c.TaskExitCode = step.FirstError, step.FirstFailure.GetCode()
 	c.PreparesSaves = step.StartTime != nil && len(job.Spec.Checkpoint.GetDirectories()) > 0 && preparesSaves(v, job.Spec)
+	c.FollowsOwnSaves = followsOwnSaves(v, step)
 	var own []*apiv1.Diagnosis
 	restarts, isUp := map[apiv1.FailureClass]uint32{}, map[uint32]bool{}
 	for other := range v.AttemptSteps(step.JobId, step.Attempt) {

@@ -88,6 +88,8 @@ type Case struct {
 	IsGroup, OthersRun bool
 	// PreparesSaves is set for a replica group that has run, if a restart of its job would set the bad saves aside.
 	PreparesSaves bool
+	// FollowsOwnSaves is set for a restarted replica group that had saved before it failed.
+	FollowsOwnSaves bool
 	// WasSuspect has the nodes of the evidence that were repaired on a suspicion lately. It is only looked up.
 	WasSuspect map[string]bool
 	// Neighbors pairs a node that has failed first with each node beside it in rank order. It is nil in a job of few

@@ -33,6 +33,8 @@ func describeUnpreparedSaves(v *state.View, a *apiv1.Attempt, step *apiv1.Step) 
 		return "a save is torn or rejected, and only a new attempt sets it aside"
 	case slices.ContainsFunc(a.Findings, isStalePointer):
 		return "a pointer to the newest save may be wrong, and only a new attempt corrects it"
+	case policy.Acts(spec, policy.LostSaves) && mayOverwriteOnlySave(v, a):
+		return "it overwrites its save and has not yet resumed from one, and only a new attempt keeps a copy"
 	case len(spec.Checkpoint.GetDirectories()) > 0 && escapesLastScan(spec, a, step):
 		return "its saves are checked only if it is a single replica on the job's first node"
 	default:
@@ -53,6 +55,14 @@ func hasMisleadingSave(ledger []*apiv1.Checkpoint) bool {
 	})
 }
 
+// mayOverwriteOnlySave reports whether a program that starts over would destroy the best save, and may be such a program.
+func mayOverwriteOnlySave(v *state.View, a *apiv1.Attempt) bool {
+	best := checkpoint.Candidates(v.Ledger(a.JobId), v.Job(a.JobId).Spec.Checkpoint)
+	hasGoneBack := func(w *apiv1.AttemptWarning) bool { return w.Kind == apiv1.AttemptWarning_KIND_RESUMED_EARLIER }
+	hasResumed := a.Resume != nil && !slices.ContainsFunc(a.Warnings, hasGoneBack)
+	return len(best) > 0 && !checkpoint.IsNumbered(best[0]) && !checkpoint.IsCommitted(best[0]) && !hasResumed
+}
+
 // escapesLastScan reports whether all training stops with a step, and the ledger may still lack the save that it has torn. The first
 // node scans when its part of the step ends, and reports a partial save only if no other trainer may be writing it.
 func escapesLastScan(spec *apiv1.JobSpec, a *apiv1.Attempt, step *apiv1.Step) bool {
@@ -66,4 +76,26 @@ func escapesLastScan(spec *apiv1.JobSpec, a *apiv1.Attempt, step *apiv1.Step) bo
 // restartsGroupUnprepared exists because a group loads a save only if no other group has the training's state.
 func (q *inquiry) restartsGroupUnprepared() bool {
 	return q.Action == inPlace && q.PreparesSaves && !q.OthersRun
+}
+
+// followsOwnSaves reports whether the step of a replica group replaces one that has provably saved.
+func followsOwnSaves(v *state.View, step *apiv1.Step) bool {
+	var before *apiv1.Step
+	for other := range v.AttemptSteps(step.JobId, step.Attempt) {
+		if records.IsGroupStep(other) && other.Spec.Group.Index == step.Spec.Group.Index && other.Id < step.Id {
+			before = other
+		}
+	}
+	hasSaved := func(p *apiv1.TrainingProcess) bool { return p.StepId == before.GetId() && p.Directory != 0 }
+	return step.Spec.Group.Restarts > 0 && slices.ContainsFunc(v.Attempt(step.JobId, step.Attempt).TrainingProcesses, hasSaved)
+}
+
+// mayLoadTornSave is for a group whose program does not take its state from the others.
+func (q *inquiry) mayLoadTornSave() bool {
+	return q.PreparesSaves && q.FollowsOwnSaves && q.FailedAtStart && q.isUnexplained()
+}
+
+func (q *inquiry) endGroupsForTornSave() {
+	q.endAllGroups()
+	q.ActionMessage = "it may have torn a save, and only a new attempt sets that aside"
 }

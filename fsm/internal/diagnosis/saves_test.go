@@ -58,6 +58,7 @@ func TestATrainerRestartsAloneOnlyIfItsSavesNeedNoPreparation(t *testing.T) {
 	tear := func(c *trainerCrash) { c.last.Verdict = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_PARTIAL }
 	move := func(c *trainerCrash) { c.step.Placement = placedOn(3) }
 	divide := func(c *trainerCrash) { c.spec.Roles[0].GroupSize = 1 }
+	overwrite := func(c *trainerCrash) { c.last.Path = "/out/last.pt" }
 	findPointer := func(response apiv1.Response) func(*trainerCrash) {
 		return func(c *trainerCrash) {
 			c.attempt.Findings = []*apiv1.Finding{{Kind: policy.StalePointer, Response: response}}
@@ -75,9 +76,11 @@ func TestATrainerRestartsAloneOnlyIfItsSavesNeedNoPreparation(t *testing.T) {
 		"a stale pointer":       {changes{findPointer(policy.Act)}, "pointer"},
 		"not on the first node": {changes{move}, "first node"},
 		"several replicas":      {changes{divide}, "single replica"},
+		"an overwritten save":   {changes{overwrite}, "keeps a copy"},
 
 		"sound saves":        {},
 		"an unknown layout":  {changes: changes{func(c *trainerCrash) { c.last.Verdict = apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_UNKNOWN }}},
+		"known to resume":    {changes: changes{overwrite, func(c *trainerCrash) { c.attempt.Resume = &apiv1.ResumePoint{Step: 10} }}},
 		"superseded":         {changes: changes{func(c *trainerCrash) { c.last = savedAt("/out/step-10", 10, 50) }, tear}},
 		"already set aside":  {changes: changes{tear, func(c *trainerCrash) { c.last.AsidePath = "/out/.aside" }}},
 		"another job's save": {changes: changes{tear, func(c *trainerCrash) { c.last.Origin = apiv1.CheckpointOrigin_CHECKPOINT_ORIGIN_FOREIGN }}},

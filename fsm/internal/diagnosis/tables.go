@@ -52,6 +52,7 @@ var actions = []row{
 	{(*inquiry).blamesNewNode, (*inquiry).restartExcused},
 	{(*inquiry).isServiceJob, (*inquiry).restartServiceJob},
 	{(*inquiry).isLastGroupToFail, (*inquiry).endAllGroups},
+	{(*inquiry).mayLoadTornSave, (*inquiry).endGroupsForTornSave},
 	{(*inquiry).hasFailedPairs, (*inquiry).replaceFailedPairs},
 	{(*inquiry).failsAsGate, (*inquiry).stopAtGate},
 	{(*inquiry).keepsStartingOver, (*inquiry).stopUnsaved},

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -383,5 +384,22 @@ func TestABarThatAdvancesIsWorkButAMonitorsCounterIsNot(t *testing.T) {
 	} {
 		fmt.Fprintln(out, c.line)
 		j.expect(c.want)
+	}
+}
+
+func TestTheStepsOfOtherGroupsInTheScriptsOutputAreNoProgressOfTheFirst(t *testing.T) {
+	for groupSize, want := range [][]string{{"step 3"}, nil} {
+		j, script := newRestart(t)
+		j.cfg.Spec.Recovery.GroupSize = uint32(groupSize)
+		own := j.begin(0, "spool")
+		for step := 1; step <= 2; step++ {
+			train(own, step, "2.5")
+			train(script, step, "2.5")
+			j.collect(question{catchesUp: true})
+		}
+		train(script, 3, "2.4")
+		if got := j.collect(question{catchesUp: true}, "step"); !slices.Equal(got, want) {
+			t.Errorf("with groups of %d the round reports %q", groupSize, got)
+		}
 	}
 }

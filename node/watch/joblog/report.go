@@ -54,7 +54,7 @@ func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, 
 		switch isHeartbeats := i == 0; {
 		case isHeartbeats: // Each was a sign of progress when it came.
 			r.reportFiniteLoss(s)
-		case s.HasStepped:
+		case s.HasStepped && !(f.isScripts() && r.runsGroup(files)):
 			stepped = append(stepped, s)
 		}
 		if s.HasOtherBar {
@@ -90,6 +90,12 @@ func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, 
 	if warning != "" { // The controllers judge it by the losses before it.
 		r.warn(ctx, apiv1.AttemptWarning_KIND_LIKELY_DIVERGED, warning)
 	}
+}
+
+// runsGroup reports whether a replica group runs here that shows its own steps. The script's output has those of all groups.
+func (r *reporter) runsGroup(files []*file) bool {
+	isOfStep := func(f *file) bool { return !f.isScripts() && !f.hasEnded }
+	return r.cfg.Spec.GetRecovery().GetGroupSize() > 0 && len(r.trainingSteps) > 0 && slices.ContainsFunc(files, isOfStep)
 }
 
 func hasTrained(f *file) bool { return f.hasNamedFormat || f.scanner.HasTrained() }

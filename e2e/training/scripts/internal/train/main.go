@@ -40,6 +40,8 @@ var (
 	name = flag.String("name", "", "the training, which saves in out/NAME")
 	book = flag.String("record", "record", "the file of its record")
 	base = flag.String("base", "", "start from the newest save of this training")
+	// A busy machine can start one of two concurrent trainings when the other's three seconds are over.
+	company = flag.Int("beside", 0, "wait until so many trainings have started since the script did")
 
 	layout    = flag.String("layout", "trainer", "trainer, numbered or overwritten")
 	pointer   = flag.String("pointer", "", "resume by a pointer to the newest save: link or text")
@@ -105,6 +107,7 @@ func main() {
 	}
 
 	s := resume()
+	awaitCompany()
 	for s.step < lastStep {
 		s = train(s)
 		pause := quickStep
@@ -171,6 +174,17 @@ func resume() state {
 	}
 	record("resumed", s.step, "-", s.weights)
 	return s
+}
+
+// awaitCompany gives up after a while, because another training may fail before it has resumed.
+func awaitCompany() {
+	for deadline := time.Now().Add(20 * time.Second); *company > 0 && time.Now().Before(deadline); time.Sleep(quickStep) {
+		lines, err := os.ReadFile(*book)
+		check(err)
+		if _, sinceStart, _ := strings.CutLast(string(lines), "began\n"); strings.Count(sinceStart, "resumed ") >= *company {
+			return
+		}
+	}
 }
 
 func begin() state {
