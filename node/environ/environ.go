@@ -385,7 +385,7 @@ func RestartReason(order *nodev1.DesiredAttempt) string {
 	if class == apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
 		return sentence
 	}
-	word := strings.ToLower(strings.TrimPrefix(class.String(), "FAILURE_CLASS_"))
+	word := notation.EnumWord(class)
 	if sentence == "" {
 		return word
 	}

@@ -7,12 +7,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/muster-hpc/muster/ops/host/atomicfile"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	nodev1 "github.com/muster-hpc/muster/proto/muster/node/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // content is what a task reads.
@@ -50,7 +50,7 @@ func Path(dir string, job, attempt uint32) string {
 // Write puts a notice into its file, in place of an older one, and gives it to the user. The directory is made if need be; users pass through it.
 func Write(path string, uid, gid uint32, n *apiv1.Notice) error {
 	data, err := json.Marshal(content{
-		Cause:    strings.ToLower(strings.TrimPrefix(n.GetCause().String(), "NOTICE_CAUSE_")),
+		Cause:    notation.EnumWord(n.GetCause()),
 		Sentence: n.GetSentence(), Time: n.GetTime().AsTime(), End: End(n),
 	})
 	if err != nil {

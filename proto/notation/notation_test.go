@@ -150,3 +150,13 @@ func TestIndexesReadBack(t *testing.T) {
 		}
 	}
 }
+
+type colour int32
+
+func (c colour) String() string { return []string{"COLOUR_UNSPECIFIED", "COLOUR_DARK_RED"}[c] }
+
+func TestAnEnumsNameLosesItsPrefix(t *testing.T) {
+	if name, word := EnumName(colour(0)), EnumWord(colour(1)); name != "UNSPECIFIED" || word != "dark_red" {
+		t.Errorf("got %q and %q", name, word)
+	}
+}

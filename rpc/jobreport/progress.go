@@ -8,6 +8,7 @@ import (
 
 	"github.com/muster-hpc/muster/proto/losses"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // Progress describes the phase, step and loss of an attempt; empty if it is not watched and has reported nothing.
@@ -19,7 +20,7 @@ func Progress(attempt *apiv1.Attempt, now time.Time) string {
 		step, last = watch.Step, watch.LastSignTime
 	}
 	if watch != nil && isRunning {
-		parts = append(parts, strings.ToLower(strings.TrimPrefix(watch.Phase.String(), "PHASE_")))
+		parts = append(parts, notation.EnumWord(watch.Phase))
 	}
 	if reached := describeStep(step, attempt); reached != "" {
 		parts = append(parts, reached)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 var questionNames = map[apiv1.ProtectionCheck_Question]string{
@@ -18,7 +19,7 @@ var questionNames = map[apiv1.ProtectionCheck_Question]string{
 
 // CheckWords returns a check's question and answer, such as "saves found" and "not yet seen".
 func CheckWords(c *apiv1.ProtectionCheck) (question, answer string) {
-	answer = strings.ToLower(strings.TrimPrefix(c.Answer.String(), "ANSWER_"))
+	answer = notation.EnumWord(c.Answer)
 	return questionNames[c.Question], strings.ReplaceAll(answer, "_", " ")
 }
 

@@ -5,11 +5,12 @@ import (
 	"strings"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // SaveState is whether a checkpoint can be resumed from, what else is to be known of it, and why it is not complete.
 func SaveState(e *apiv1.Checkpoint, resume bool) string {
-	words := []string{strings.ToLower(strings.TrimPrefix(e.Verdict.String(), "CHECKPOINT_VERDICT_"))}
+	words := []string{notation.EnumWord(e.Verdict)}
 	if IsEarlierSave(e) {
 		words = []string{"replaced"}
 	}

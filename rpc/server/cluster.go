@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -187,7 +186,7 @@ func (s *Server) describeCluster(ctx context.Context, view *fsm.View) *apiv1.Get
 	_, response.AccessWarnings = clusterconfig.CheckPartitionLists(view, view.Configuration())
 	response.CertificateWarnings = s.identity.CertificateWarnings(view, clustertime.Now())
 	for state, n := range view.JobCounts() {
-		response.JobsByState[strings.TrimPrefix(state.String(), "JOB_STATE_")] = uint64(n)
+		response.JobsByState[notation.EnumName(state)] = uint64(n)
 	}
 	if s.replica.Leader().IsSelf {
 		response.Scheduler = s.control.Status()

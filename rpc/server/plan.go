@@ -2,12 +2,12 @@ package server
 
 import (
 	"context"
-	"strings"
 
 	"github.com/muster-hpc/muster/fsm"
 	"github.com/muster-hpc/muster/fsm/access"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	peerv1 "github.com/muster-hpc/muster/proto/muster/peer/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/errdetail"
 	"github.com/muster-hpc/muster/rpc/server/internal/core"
@@ -29,7 +29,7 @@ func (s planService) ExplainJob(ctx context.Context, request *apiv1.ExplainJobRe
 	answer, err := s.askPlan(ctx, &peerv1.AskPlanRequest{Question: &peerv1.AskPlanRequest_Explain{Explain: request}})
 	if errdetail.Reason(err) == "JOB_UNKNOWN" {
 		if job := s.archived.VisibleJob(ctx, request.JobId); job != nil {
-			state := strings.TrimPrefix(job.Status.State.String(), "JOB_STATE_")
+			state := notation.EnumName(job.Status.State)
 			return &apiv1.ExplainJobResponse{Sentence: "it is not pending: it is " + state, Reason: job.Status.Reason}, nil
 		}
 	}

@@ -351,7 +351,7 @@ var helps = map[sched.Code]bool{
 }
 
 func stateWord(job *apiv1.Job) string {
-	return strings.TrimPrefix(job.Status.State.String(), "JOB_STATE_")
+	return notation.EnumName(job.Status.State)
 }
 
 func (a *around) group(o *sched.Obstacle) *apiv1.MissingNodes {

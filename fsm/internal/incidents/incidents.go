@@ -8,7 +8,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -22,6 +21,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	logv1 "github.com/muster-hpc/muster/proto/muster/log/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/policy"
 )
 
@@ -160,7 +160,7 @@ func describe(v *state.View, job uint32, at *timestamppb.Timestamp, d *apiv1.Dia
 		i.Nodes = []string{faultNode}
 	}
 	if len(i.Nodes) == 0 {
-		i.Cause = "job/" + strings.TrimPrefix(d.Failure.String(), "FAILURE_CLASS_")
+		i.Cause = "job/" + notation.EnumName(d.Failure)
 		return i
 	}
 	n := v.NodeByName(i.Nodes[0])

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 const (
@@ -315,7 +315,7 @@ func Drains(r *apiv1.NodeRepair) bool { return r != nil && r.State != queued }
 
 // ActionName is the word of the cluster file.
 func ActionName(kind apiv1.RepairAction_Kind) string {
-	return strings.ToLower(strings.TrimPrefix(kind.String(), "KIND_"))
+	return notation.EnumWord(kind)
 }
 
 // Reason is the reason of a node that a repair drains.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -65,7 +64,7 @@ func Encode(order *nodev1.DesiredAttempt) ([]byte, error) {
 		content.Groups = append(content.Groups, group{Group: len(content.Groups), Nodes: names, Complete: !slices.Contains(names, "")})
 	}
 	if last := order.GetLastChange(); last != nil {
-		content.LastChange = &change{Node: last.Node, Cause: strings.ToLower(strings.TrimPrefix(last.Cause.String(), "CAUSE_")), Replacement: last.Replacement}
+		content.LastChange = &change{Node: last.Node, Cause: notation.EnumWord(last.Cause), Replacement: last.Replacement}
 	}
 	return encode(content)
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -33,7 +34,7 @@ const (
 
 // RoleName returns "node", "login" or "controller".
 func RoleName(role Role) string {
-	return strings.ToLower(strings.TrimPrefix(role.String(), "HOST_ROLE_"))
+	return notation.EnumWord(role)
 }
 
 // ParseRole is the inverse of RoleName, in any case.

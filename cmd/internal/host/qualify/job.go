@@ -16,6 +16,7 @@ import (
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	queryv1 "github.com/muster-hpc/muster/proto/muster/query/v1"
 	"github.com/muster-hpc/muster/proto/nodestatus"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -102,7 +103,7 @@ func findObstacle(node *apiv1.Node, silent []*apiv1.SilentNode, job uint32) stri
 		}
 		return ""
 	default:
-		return "the node is " + strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(status.String(), "NODE_STATUS_"), "_", " "))
+		return "the node is " + strings.ReplaceAll(notation.EnumWord(status), "_", " ")
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -59,7 +60,7 @@ func (t *testJob) awaitStep(ctx context.Context, created *apiv1.CreateStepRespon
 		task := step.FirstFailure
 		exit := fmt.Sprintf("exit code %d, signal %d", task.GetCode(), task.GetSignal())
 		cause := cmp.Or(step.FirstError.GetText(), strings.Join(strings.Fields(task.GetLastLines()), " "), step.EndSentence, exit)
-		err = fmt.Errorf("the step ended as %s: %s", strings.TrimPrefix(step.State.String(), "STEP_STATE_"), cause)
+		err = fmt.Errorf("the step ended as %s: %s", notation.EnumName(step.State), cause)
 	}
 	return result, err
 }

@@ -2,10 +2,10 @@ package document
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/muster-hpc/muster/proto/jobmail"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // mailTypes returns a job's mail types as the flags of data_parser/v0.0.42.
@@ -26,6 +26,6 @@ func mailFlag(t apiv1.MailType) string {
 	case t == apiv1.MailType_MAIL_TYPE_INVALID_DEPEND:
 		return "INVALID_DEPENDENCY"
 	default:
-		return strings.TrimPrefix(t.String(), "MAIL_TYPE_")
+		return notation.EnumName(t)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/internal/slurm/value"
 	"github.com/muster-hpc/muster/proto/cpushare"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // takeSetting takes a global key, and remembers it as the origin of a setting.
@@ -345,5 +346,5 @@ func (im *importer) preemptByQos(mode apiv1.PreemptMode, isWithinAll bool) {
 }
 
 func modeWord(mode apiv1.PreemptMode) string {
-	return strings.ToLower(strings.TrimPrefix(mode.String(), "PREEMPT_MODE_"))
+	return notation.EnumWord(mode)
 }

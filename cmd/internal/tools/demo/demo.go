@@ -20,6 +20,7 @@ import (
 	"github.com/muster-hpc/muster/ops/host/wake"
 	"github.com/muster-hpc/muster/proto/lazyregexp"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -343,7 +344,7 @@ func (s *show) finish(ctx context.Context) error {
 	}
 	st := answer.Job.Status
 	s.say("\nJob %d: %s, exit code %d:%d, %d attempts; %.1f %% accuracy on held-out digits\n", s.job,
-		strings.TrimPrefix(st.State.String(), "JOB_STATE_"), st.ExitCode, st.ExitSignal, len(answer.Attempts), 100*o.accuracy)
+		notation.EnumName(st.State), st.ExitCode, st.ExitSignal, len(answer.Attempts), 100*o.accuracy)
 	if probeErr == nil {
 		s.say("%d requests of another user were acknowledged meanwhile; none was lost or duplicated\n", probes)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/fsm/access"
 	"github.com/muster-hpc/muster/ops/pki"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/roles"
 	"github.com/muster-hpc/muster/proto/textfmt"
 	"github.com/muster-hpc/muster/rpc/client"
@@ -159,7 +160,7 @@ func listTokensCommand(a *cli.App) *cobra.Command {
 			}
 			t := cli.Table{Header: []string{"ID", "NAME", "USER", "ROLE", "ACCOUNTS", "STATE", "EXPIRES", "CREATOR"}}
 			for _, token := range tokens {
-				state := strings.ToLower(strings.TrimPrefix(token.State.String(), "TOKEN_STATE_"))
+				state := notation.EnumWord(token.State)
 				t.Add(token.Id, cmp.Or(token.Name, "-"), token.User, roles.Name(token.Role), cmp.Or(strings.Join(token.Accounts, ","), "-"),
 					state, describe.ISOTime(token.ExpireTime.AsTime()), token.Creator+"@"+token.Host)
 			}

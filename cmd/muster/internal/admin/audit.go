@@ -16,6 +16,7 @@ import (
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
 	"github.com/muster-hpc/muster/proto/muster/api/v1/apiv1connect"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc"
 	"github.com/muster-hpc/muster/rpc/client"
 )
@@ -138,7 +139,7 @@ func fetchAudit(ctx context.Context, service apiv1connect.AuditServiceClient, fi
 }
 
 func describeAuditResult(record *apiv1.AuditRecord) string {
-	result := strings.ToLower(strings.TrimPrefix(record.Result.String(), "AUDIT_RESULT_"))
+	result := notation.EnumWord(record.Result)
 	if record.Reason == "" {
 		return result
 	}

@@ -16,7 +16,7 @@ import (
 
 // JobState is the state as people know it: "RUNNING", "COMPLETING" while an ended job is not accounted for.
 func JobState(j *apiv1.Job) string {
-	state := strings.TrimPrefix(j.Status.GetState().String(), "JOB_STATE_")
+	state := notation.EnumName(j.Status.GetState())
 	switch {
 	case suspension.Holds(j.Status.GetSuspension()):
 		return "SUSPENDED"
@@ -37,7 +37,7 @@ func waitReason(r apiv1.WaitReason) string {
 		return ""
 	}
 	var b strings.Builder
-	for word := range strings.SplitSeq(strings.TrimPrefix(r.String(), "WAIT_REASON_"), "_") {
+	for word := range strings.SplitSeq(notation.EnumName(r), "_") {
 		b.WriteString(word[:1] + strings.ToLower(word[1:]))
 	}
 	return b.String()
@@ -63,7 +63,7 @@ func JobReason(j *apiv1.Job) string {
 
 // StepState is a step's state without the API's prefix.
 func StepState(s *apiv1.Step) string {
-	return strings.TrimPrefix(s.State.String(), "STEP_STATE_")
+	return notation.EnumName(s.State)
 }
 
 // StepName writes "17.0" or "17.batch".

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -235,7 +234,7 @@ func daemonName(controller bool) string {
 }
 
 func phaseName(phase apiv1.RotationPhase) string {
-	return strings.ToLower(strings.TrimPrefix(phase.String(), "ROTATION_PHASE_"))
+	return notation.EnumWord(phase)
 }
 
 func shortPin(pin string) string { return fmt.Sprintf("%.12s", pin) }

@@ -142,7 +142,7 @@ func printJob(ctx context.Context, a *cli.App, c *client.Client, text string, id
 			t.Header = slices.Insert(t.Header, 2, "SCRIPT")
 		}
 		for _, at := range answer.Attempts {
-			row := []string{strconv.Itoa(int(at.Number)), strings.TrimPrefix(at.State.String(), "ATTEMPT_STATE_"), describe.Timestamp(at.StartTime),
+			row := []string{strconv.Itoa(int(at.Number)), notation.EnumName(at.State), describe.Timestamp(at.StartTime),
 				describe.Timestamp(at.EndTime), jobreport.ResumedFrom(at, formatStep), recovery.Action(at.Action), attemptEnd(at)}
 			if hasSeveralScripts {
 				row = slices.Insert(row, 2, fmt.Sprintf("%.8s", cmp.Or(at.ScriptBlob, answer.Job.Spec.ScriptBlob)))

@@ -43,7 +43,7 @@ For a running batch job, say whether it would start again after a restart. For a
 }
 
 func writeWhy(w io.Writer, job uint32, answer *apiv1.ExplainJobResponse, now time.Time) {
-	reason := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(answer.Reason.String(), "WAIT_REASON_"), "_", " "))
+	reason := strings.ReplaceAll(notation.EnumWord(answer.Reason), "_", " ")
 	sentence := cmp.Or(notation.Printable(answer.Sentence), reason)
 	fmt.Fprintf(w, "Job %d: %s.\n", job, strings.TrimSuffix(sentence, "."))
 	if check := answer.Restart; check.GetCauseMessage() != "" {

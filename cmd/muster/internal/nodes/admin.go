@@ -189,6 +189,6 @@ func rebootMark(n *apiv1.Node) string {
 	if n.Reboot == nil {
 		return ""
 	}
-	state := strings.TrimPrefix(n.Reboot.State.String(), "REBOOT_STATE_")
+	state := notation.EnumName(n.Reboot.State)
 	return "reboot " + strings.ToLower(strings.ReplaceAll(state, "_", " "))
 }

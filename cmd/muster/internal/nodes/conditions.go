@@ -17,7 +17,7 @@ import (
 
 // severityWord writes what a condition means for work.
 func severityWord(s apiv1.ConditionSeverity) string {
-	return strings.ToLower(strings.TrimPrefix(s.String(), "CONDITION_SEVERITY_"))
+	return notation.EnumWord(s)
 }
 
 // marks are what is to be known of a node besides its state: "degraded", "untested", "drain withheld".

@@ -264,7 +264,7 @@ func warnOfShortLead(ctx context.Context, a *cli.App, c *client.Client, in *apiv
 func nodeState(n *apiv1.Node) string {
 	switch {
 	case nodestatus.IsPoweredOff(n):
-		return strings.TrimPrefix(nodestatus.Of(n, false).String(), "NODE_STATUS_")
+		return notation.EnumName(nodestatus.Of(n, false))
 	case n.State == apiv1.NodeState_NODE_STATE_DOWN:
 		return "DOWN"
 	case n.Drain && len(n.Owners) > 0:
@@ -272,7 +272,7 @@ func nodeState(n *apiv1.Node) string {
 	case n.Drain:
 		return "DRAINED"
 	}
-	return strings.TrimPrefix(n.State.String(), "NODE_STATE_")
+	return notation.EnumName(n.State)
 }
 
 // formatNodeJob writes the id of a job on a node. A controller sends 0 for a job that private_jobs hides.

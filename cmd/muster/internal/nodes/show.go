@@ -116,7 +116,7 @@ func writeRepairs(a *cli.App, n *apiv1.Node) {
 		} else if i == len(n.Repairs)-1 && (phase == apiv1.NodeRepair_STATE_ACTING || phase == apiv1.NodeRepair_STATE_TESTING) {
 			result = "not finished"
 		}
-		t.Add(describe.Timestamp(r.Time), r.Fault, strings.ToLower(strings.TrimPrefix(r.Kind.String(), "KIND_")), result)
+		t.Add(describe.Timestamp(r.Time), r.Fault, notation.EnumWord(r.Kind), result)
 	}
 	fmt.Fprintln(a.Out)
 	t.Write(a.Out, a.Colour)

@@ -13,6 +13,7 @@ import (
 	"github.com/muster-hpc/muster/checkpoint/store"
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 )
 
 // savesTrial is what a node would find in a directory.
@@ -51,7 +52,7 @@ func trySaves(ctx context.Context, dir string, layout *apiv1.SaveLayout) (*saves
 	t := &savesTrial{List: []save{}}
 	for _, f := range found {
 		s := save{Step: f.Step, Path: filepath.Join(dir, strings.TrimPrefix(f.Path, root)), Reason: f.Reason,
-			State: strings.ToLower(strings.TrimPrefix(f.Verdict.String(), "CHECKPOINT_VERDICT_"))}
+			State: notation.EnumWord(f.Verdict)}
 		if f.Weights == apiv1.CheckpointWeights_CHECKPOINT_WEIGHTS_NAN {
 			s.State = "diverged"
 		} else if f.Verdict == apiv1.CheckpointVerdict_CHECKPOINT_VERDICT_COMPLETE {

@@ -2,7 +2,6 @@ package reports
 
 import (
 	"cmp"
-	"strings"
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
@@ -28,7 +27,7 @@ func describeFirstError(e *apiv1.ProgramError) *firstError {
 		return nil
 	}
 	return &firstError{
-		Text: e.Text, Location: e.Location, Kind: strings.ToLower(strings.TrimPrefix(e.Kind.String(), "ERROR_KIND_")),
+		Text: e.Text, Location: e.Location, Kind: notation.EnumWord(e.Kind),
 		Rule: e.Name, Nodes: e.Nodes, WorkerExitCode: e.WorkerExitCode, origin: jobreport.ErrorOrigin(e),
 	}
 }

@@ -5,11 +5,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/muster-hpc/muster/cmd/muster/internal/cli"
 	"github.com/muster-hpc/muster/cmd/muster/internal/describe"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 	"github.com/muster-hpc/muster/rpc/jobreport"
 )
@@ -41,7 +41,7 @@ func writeReplicas(a *cli.App, job uint32, roles []*apiv1.RoleStatus) {
 			if replica.StepId != nil {
 				step = describe.StepName(&apiv1.Step{JobId: job, Id: *replica.StepId})
 			}
-			table.Add(role.Name, fmt.Sprint(replica.Id), strings.TrimPrefix(replica.State.String(), "REPLICA_STATE_"),
+			table.Add(role.Name, fmt.Sprint(replica.Id), notation.EnumName(replica.State),
 				cmp.Or(replica.NodeList, "-"), cmp.Or(replica.Address, "-"), step, fmt.Sprint(replica.Restarts), replica.Message)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/muster-hpc/muster/e2e/controllers/chaos/history"
 	"github.com/muster-hpc/muster/ops/host/wake"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/rpc/client"
 )
 
@@ -124,8 +125,8 @@ func (w *Workload) collectJobs(ctx context.Context) error {
 	for _, job := range jobs {
 		final := history.Job{
 			ID: job.Id, Name: job.Spec.Name, Role: roleOf(job), Constraints: w.constraints[job.Spec.Name],
-			State:  strings.TrimPrefix(job.Status.State.String(), "JOB_STATE_"),
-			Reason: strings.TrimPrefix(job.Status.Reason.String(), "WAIT_REASON_") + " " + job.Status.Sentence,
+			State:  notation.EnumName(job.Status.State),
+			Reason: notation.EnumName(job.Status.Reason) + " " + job.Status.Sentence,
 		}
 		if final.Role == history.Target {
 			w.noteRequest(history.Request{Verb: history.Read, Name: final.Name, JobID: job.Id, Call: called, Outcome: history.Done, Seen: viewOf(job)})
@@ -166,13 +167,13 @@ func startedAttempts(attempts []*apiv1.Attempt, nodeNames map[uint32]string) []h
 			attempt.PreemptedBy = a.Notice.ForJob // The victim was already leaving. Only its notice names the preemptor.
 		}
 		if a.Notice != nil {
-			attempt.Notice = strings.TrimPrefix(a.Notice.Cause.String(), "NOTICE_CAUSE_")
+			attempt.Notice = notation.EnumName(a.Notice.Cause)
 		}
 		if a.EndTime != nil {
 			attempt.End = a.EndTime.AsTime()
 		}
 		if a.Failure != apiv1.FailureClass_FAILURE_CLASS_UNSPECIFIED {
-			attempt.Failure = strings.TrimPrefix(a.Failure.String(), "FAILURE_CLASS_")
+			attempt.Failure = notation.EnumName(a.Failure)
 		}
 		for _, group := range a.Placement.GetGroups() {
 			for _, number := range group.Nodes {

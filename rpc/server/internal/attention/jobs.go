@@ -7,6 +7,7 @@ import (
 
 	"github.com/muster-hpc/muster/fsm"
 	apiv1 "github.com/muster-hpc/muster/proto/muster/api/v1"
+	"github.com/muster-hpc/muster/proto/notation"
 	"github.com/muster-hpc/muster/proto/textfmt"
 	"github.com/muster-hpc/muster/rpc/internal/privacy"
 )
@@ -32,7 +33,7 @@ func listJobs(view *fsm.View, viewer *privacy.Viewer, caller *apiv1.Principal) [
 	var items []*apiv1.AttentionItem
 	room := maxListedJobs
 	for _, group := range groupJobs(view, viewer, caller) {
-		reason := strings.ToLower(strings.TrimPrefix(group.kind.String(), "KIND_"))
+		reason := notation.EnumWord(group.kind)
 		verb := "need"
 		if group.count == 1 {
 			verb = "needs"

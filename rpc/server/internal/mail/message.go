@@ -41,7 +41,7 @@ func isFinal(t apiv1.MailType) bool {
 	return t == apiv1.MailType_MAIL_TYPE_END || t == apiv1.MailType_MAIL_TYPE_FAIL
 }
 
-func stateName(s apiv1.JobState) string { return strings.TrimPrefix(s.String(), "JOB_STATE_") }
+func stateName(s apiv1.JobState) string { return notation.EnumName(s) }
 
 func subject(m *logv1.Mail) string {
 	job, status := m.Job, m.Job.Status
