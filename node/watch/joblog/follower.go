@@ -306,7 +306,7 @@ func (f *Follower) runRound(ctx context.Context, q question) {
 		deferNaNOfBursts(f.files.all)
 	}
 	f.reporter.reportSteps(sources, len(beats) > 0)
-	f.reporter.reportRound(ctx, sources, f.reader.hasOutput, q.isLast)
+	f.reporter.reportRound(ctx, sources, f.reader.printed, q.isLast)
 	f.reporter.noteTrainingSteps(f.files.all, running, len(beats) > 0)
 	for _, step := range ended {
 		f.reporter.reportEnd(ctx, sources, step, f.reader.budget > 0)
@@ -325,7 +325,7 @@ func (f *Follower) runRound(ctx context.Context, q question) {
 }
 
 func (f *Follower) readFiles(ctx context.Context, q question) {
-	f.reader.budget, f.reader.hasOutput = roundBudget, false
+	f.reader.budget, f.reader.printed = roundBudget, nil
 	if q.catchesUp {
 		f.reader.budget, f.resumeAt = catchUpBudget, 0
 	}

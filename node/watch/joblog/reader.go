@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"math"
 	"os"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -42,9 +43,9 @@ var (
 // reader passes the new lines of files to their scanners.
 type reader struct {
 	user userThreads
-	// budget is the time that is left for lines in this round, and hasOutput says whether there were any.
+	// budget is the time that is left for lines in this round, and printed has the files that had any.
 	budget    time.Duration
-	hasOutput bool
+	printed []*file
 }
 
 // chunk is a part of a file, with the file's state.
@@ -187,7 +188,9 @@ func (r *reader) scanLine(f *file, line []byte) {
 		f.scanner.Replay(line, f.readAt)
 	} else {
 		// A warning about a silence must not end that silence. It may follow an unfinished line of the program.
-		r.hasOutput = r.hasOutput || !bytes.Contains(line, []byte(notation.WarningPrefix))
+		if !slices.Contains(r.printed, f) && !bytes.Contains(line, []byte(notation.WarningPrefix)) {
+			r.printed = append(r.printed, f)
+		}
 		f.scanner.Scan(line, f.readAt)
 		if f.errors.EndsUncaught(line) {
 			f.errorTime, f.errorRises = clustertime.Now(), f.scanner.Rises()

@@ -41,10 +41,12 @@ type reading struct {
 }
 
 // reportRound takes the heartbeats' source, and after it the files.
-func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, isLast bool) {
+func (r *reporter) reportRound(ctx context.Context, sources, printed []*file, isLast bool) {
 	var all, stepped []reading
 	var warning string
 	files := sources[1:]
+	runsGroup := r.runsGroup(files)
+	isOwn := func(f *file) bool { return !f.isScripts() || !runsGroup }
 	for i, f := range slices.Backward(sources) {
 		s := reading{f.scanner.Summarize(), f} // A shared scanner has nothing to say the second time.
 		if isFile := i > 0; isFile && s.Losses != nil && f.scanner.HasTrained() {
@@ -54,7 +56,7 @@ func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, 
 		switch isHeartbeats := i == 0; {
 		case isHeartbeats: // Each was a sign of progress when it came.
 			r.reportFiniteLoss(s)
-		case s.HasStepped && !(f.isScripts() && r.runsGroup(files)):
+		case s.HasStepped && isOwn(f):
 			stepped = append(stepped, s)
 		}
 		if s.HasOtherBar {
@@ -84,7 +86,7 @@ func (r *reporter) reportRound(ctx context.Context, sources []*file, hasOutput, 
 	case len(stepped) > 0 && !r.isMute:
 		slices.Reverse(stepped) // The script's file has all streams in their order, so it wins a tie.
 		r.reportProgress(stepped)
-	case hasOutput && r.cfg.IsSilenceFatal && isTimed:
+	case slices.ContainsFunc(printed, isOwn) && r.cfg.IsSilenceFatal && isTimed:
 		r.cfg.Progressed(r.last.Step, r.last.Loss)
 	}
 	if warning != "" { // The controllers judge it by the losses before it.
