@@ -2,6 +2,7 @@ package trainers
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -32,6 +33,8 @@ type reading struct {
 	writtenByMain uint64
 	input         string
 	outputs       []string
+	// program is the name of its executable file, which it does not take from a link.
+	program string
 	// places are read only if it may be saving.
 	places []string
 }
@@ -76,6 +79,9 @@ func read(pid int, before reading) (reading, bool) {
 	}
 	if r.written > before.written || r.Name != before.Name {
 		r.input, r.outputs = procowner.Readlink(pid, "fd/0"), []string{procowner.Readlink(pid, "fd/1"), procowner.Readlink(pid, "fd/2")}
+	}
+	if r.Name != before.Name {
+		r.program = path.Base(procowner.Readlink(pid, "exe"))
 	}
 	if r.written-before.written >= chatterBytes || r.Name != before.Name {
 		r.places = readPlaces(pid, before.places)
@@ -206,5 +212,10 @@ func isPipe(target string) bool {
 // isPooled reports whether the process is a worker of Ray, which kills those that are done. Their statuses say nothing.
 func (p *process) isPooled() bool { return p.parent != nil && p.parent.Name == "raylet" }
 
-// isMusters reports whether the process is one of Muster's commands, which only pass on what others do.
-func (p *process) isMusters() bool { return p.Name == "srun" || p.Name == "muster" }
+// isMusters reports whether the process is one of Muster's commands, or a helper of one. None of them trains.
+func (p *process) isMusters() bool {
+	return p.relays() || p.program == "muster-slurm" || p.program == "muster-srun"
+}
+
+// relays reports whether it is one of those that pass on the output of others.
+func (p *process) relays() bool { return p.Name == "srun" || p.Name == "muster" }

@@ -57,7 +57,9 @@ func (w *Watch) NoteSteps(all []Steps) {
 // findPrinters returns the processes from which steps in a log may have come.
 func (w *Watch) findPrinters(s Steps) []*process {
 	now := clustertime.Now()
-	alive := keep(w.all, func(p *process) bool { return p.step == s.Step && p.wasAliveSince(s.Since) })
+	alive := keep(w.all, func(p *process) bool {
+		return p.step == s.Step && p.wasAliveSince(s.Since) && (p.relays() || !p.isMusters())
+	})
 	writers := keep(alive, func(p *process) bool {
 		isFilter := slices.ContainsFunc(w.all, func(other *process) bool {
 			return p.filters(other) && other.wasAliveSince(s.Since.Add(-fileClockSlack))

@@ -148,7 +148,7 @@ func (t *trail) isDue(owner *process) bool {
 		return true
 	case t.step != environ.BatchStep && owner == nil: // The exits of its tasks still count.
 		return t.isOver
-	case owner == nil || !owner.hasExited() || slices.ContainsFunc(t.candidates, (*process).isMusters):
+	case owner == nil || !owner.hasExited() || slices.ContainsFunc(t.candidates, (*process).relays):
 		return false
 	}
 	// Steps that come all at once may be an older log that somebody prints.

@@ -167,6 +167,9 @@ func TestOnlyTheProcessesThatTrainOrCrashAreReported(t *testing.T) {
 		t.Skip("this kernel hides exit statuses here")
 	}
 	const monitor = `while echo "gpu 97%"; do sleep 0.05; done & `
+	killAs := func(program string) string { // As sbatch --wait does with its helper.
+		return fmt.Sprintf(`cp /bin/sleep %s; ./%[1]s 9 & sleep 1.5; kill -9 $!`, program)
+	}
 	for script, want := range map[string]map[string]string{
 		`$train a 25 kill 2>&1 | tee log`:                     {"a": "0:9"},
 		`QUIET=1 $train a 35 kill | tee log`:                  {"a": "0:9"},
@@ -176,6 +179,8 @@ func TestOnlyTheProcessesThatTrainOrCrashAreReported(t *testing.T) {
 		`$train a 9 kill >/dev/null; $train b 30 0`:           {"a": "0:9", "b": "0:0"},
 		`$train a 9 kill & $train b 40 0; wait`:               {"a": "0:9", "b": "0:0"},
 		`$train a 20 0 & $train b 29 1; wait`:                 {"a": "0:0", "b": "1:0"},
+		killAs("stage"):                                       {"another": "0:9"},
+		killAs("muster-srun"):                                 {},
 		`echo config; $train a 9 kill; exit 0`:                {"a": "0:9"},
 		`seq -f 'step %g/40 loss 2' 30; sleep 0.5; false`:     {},
 		`sh -c 'sleep 0.3; exit 1'; $train a 30 0; sleep 0.1`: {"a": "0:0"},
