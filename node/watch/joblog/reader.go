@@ -44,7 +44,7 @@ var (
 type reader struct {
 	user userThreads
 	// budget is the time that is left for lines in this round, and printed has the files that had any.
-	budget    time.Duration
+	budget  time.Duration
 	printed []*file
 }
 
