@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -97,6 +98,9 @@ func (s *judgedRun) playAttempt(processes string) {
 			end.FirstError.EndsOutput = true
 		case "a printed error":
 			end.FirstError, s.followsError = s.raised("PROBE"), true
+		case "a copy of 20", "a copy of 40":
+			step, _ := strconv.ParseUint(strings.TrimPrefix(process, "a copy of "), 10, 64)
+			s.save("/out/copy", step)
 		case "steps": // No process is known for them.
 			s.logSteps(1)
 		case "exit 1":
@@ -202,6 +206,9 @@ func TestNoSaveThatFollowsAnUnrepairedCrashIsUsed(t *testing.T) {
 		"two stages follow": {
 			"a 1-25 crashed, b 1-20 ok, c 1-10 ok: PENDING" + stale + " c/step-10", "a 21-40 ok, b 1-20 ok, c 1-10 ok: COMPLETED",
 		},
+		"a copy is not made again":         {"a 1-25 crashed, a copy of 20, b 1-20 ok: PENDING" + stale, "a 21-40 ok, b 1-20 ok: HELD"},
+		"a copy is made again":             {"a 1-25 crashed, a copy of 20: PENDING", "a 21-40 ok, a copy of 40: COMPLETED"},
+		"a copy records a crash":           {"a 1-25 crashed, a copy of 20, exit 1: PENDING", "a 21-40 ok: COMPLETED"},
 		"a marker skips the stale stage":   {"a 1-25 crashed, b 1-20 ok: PENDING" + stale, "a 21-40 ok: HELD" + stale},
 		"the stale stage loads its backup": {"a 1-25 crashed, b 1-20 ok: PENDING" + stale, "a 21-40 ok, b 11-20 ok: HELD" + stale},
 		"a node dies after an early retry": {"a 1-3 crashed, a 1-40 ok, node dies: PENDING", "b 1-20 ok: COMPLETED"},

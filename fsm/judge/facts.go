@@ -58,6 +58,7 @@ func inquire(v *state.View, a *apiv1.Attempt, heeds func(apiv1.FindingKind) bool
 	q.isErrorUnproven = len(q.strays) == 0 && !slices.ContainsFunc(q.listUnexplained(), func(s *apiv1.Step) bool {
 		return s.FirstError.GetEndsOutput() || s.Id != state.BatchStep && (s.FirstError != nil || scripts.HasFailed(s))
 	})
+	q.hasStaleCopy = slices.ContainsFunc(q.trainings, func(t training) bool { return q.keepsStaleCopy(v, t) })
 	q.endsInError = len(q.givenUp) == 0 && q.findsLateError()
 	q.hasStray = len(q.givenUp) == 0 && len(q.strays) > 0
 	if len(q.trainings) == 0 && q.lastRule == strayCrash { // No other process can have been the training.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/muster-hpc/muster/checkpoint"
 	"github.com/muster-hpc/muster/fsm/internal/scripts"
 	"github.com/muster-hpc/muster/fsm/records"
 	"github.com/muster-hpc/muster/fsm/state"
@@ -21,8 +20,8 @@ type history struct {
 	// latest are the processes of the attempt that is judged, and strays its stray crashes.
 	latest, strays []*process
 	earlierStrays  []*process
-	// all has the processes of all attempts.
-	all []*process
+	// all has the processes of all attempts, and copies those of them that belong to no training.
+	all, copies []*process
 }
 
 // readHistory goes back to the last time that a person has vouched for the job's state. An ending counts only if heeds says so.
@@ -45,9 +44,11 @@ func readHistory(v *state.View, latest *apiv1.Attempt, heeds func(apiv1.FindingK
 		h.latest = keep(h.all, func(p *process) bool { return p.attempt == a })
 		judgeEndings(v, a, h.latest, heeds)
 		h.earlierStrays, h.strays = append(h.earlierStrays, h.strays...), listStrays(v, a, h.latest)
-		h.latest = keep(h.latest, func(p *process) bool {
-			return !p.isMirror(h.latest) && (p.ending.isBad() || !p.isCopy(h.latest) || h.takesUpAlone(p))
-		})
+		h.copies = append(h.copies, keep(h.latest, func(p *process) bool {
+			mayBeSound := p.ending.grade <= inferred && !p.ending.isTorn // Its script may have failed for another process.
+			return p.isMirror(h.latest) || mayBeSound && p.isCopy(h.latest) && !h.takesUpAlone(p)
+		})...)
+		h.latest = keep(h.latest, func(p *process) bool { return !slices.Contains(h.copies, p) })
 		for _, p := range h.latest {
 			h.add(v, p)
 		}
@@ -75,34 +76,6 @@ func judgeEndings(v *state.View, a *apiv1.Attempt, all []*process, heeds func(ap
 			p.ending = e
 		}
 	}
-}
-
-// isCopy reports whether a process has shown no steps, and has only exported or copied what another has saved.
-func (p *process) isCopy(all []*process) bool {
-	if p.reached != nil || len(p.saves) == 0 {
-		return false
-	}
-	last := p.saves[len(p.saves)-1]
-	hasState := slices.ContainsFunc(p.saves, func(c *apiv1.Checkpoint) bool { return !c.WeightsOnly })
-	followsCrash := slices.ContainsFunc(all, func(other *process) bool { return other.ending.isBad() && other.precedes(p) })
-	return slices.ContainsFunc(all, func(other *process) bool {
-		// Stages often have the same length, and one that follows a crash must not be missed.
-		hasSameStep := last.Step == other.savedStep() && (last.Step > 0 || other.reached != nil) && (!followsCrash || other.ending.isBad())
-		isBeside := other.reached != nil && slices.Contains(other.directories, checkpoint.HashDirectory(last.Path))
-		return other.precedes(p) && (!hasState || hasSameStep || isBeside && p.isGuessed())
-	})
-}
-
-// takesUpAlone reports whether a process is the only one of its attempt that saves where a known training has.
-func (h *history) takesUpAlone(p *process) bool {
-	return slices.ContainsFunc(h.trainings, func(t training) bool { return t.savesWith(p) && len(keep(h.latest, t.savesWith)) == 1 })
-}
-
-// isMirror reports whether a process has shown no steps, has saved only those of another beside it, and was stopped after that.
-func (p *process) isMirror(all []*process) bool {
-	return p.reached == nil && p.hasFailed() && slices.ContainsFunc(all, func(other *process) bool {
-		return other.reached != nil && other.overlaps(p) && other.until < p.until && !scripts.IsOtherError(p.exit) && p.savedStep() <= other.savedStep()
-	})
 }
 
 // add gives a process to the first training that passes one of the tests, in their order.

@@ -127,6 +127,9 @@ func (q *inquiry) describeEnd(r rule) *logv1.JudgedEnd {
 		if q.a.AwaitsVerdict {
 			end.Message += ", although the script exited with 0"
 		}
+		if q.a.AwaitsVerdict && !scripts.IsOtherError(p.exit) {
+			end.Message += "; if it stops the training on purpose, use --step-failures=ignore"
+		}
 		if p.step.State == apiv1.StepState_STEP_STATE_OUT_OF_MEMORY {
 			end.Failure = outOfMemory
 		}

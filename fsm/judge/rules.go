@@ -15,6 +15,8 @@ type facts struct {
 	mayBeRetried bool
 	// hasStaleSaves is set if a stage has saves that follow an unfinished training, and that are still in use.
 	hasStaleSaves bool
+	// hasStaleCopy is set if the script has copied or exported an unfinished training, and not again since that has finished.
+	hasStaleCopy bool
 	// These are about a training that an earlier attempt has left unfinished, and this one has not run anew.
 	hasFailedAtStart, hasCloseCall, hasLoadedNaN, wasSkipped bool
 	// isErrorUnproven is set if only the middle of the script's output shows such a failure, as it does for a harmless probe.
@@ -83,6 +85,8 @@ var rules = []rule{
 		"its script has skipped a training that was unfinished or had to begin anew; remove any file that marks it as done"},
 	{"stale", func(f facts) bool { return f.hasStaleSaves }, policy.FailedStep, fail,
 		"a later stage was trained before an earlier one had finished"},
+	{"stale-copy", func(f facts) bool { return f.hasStaleCopy }, policy.LoadedBadSave, hold,
+		"its script has kept a copy that it made of an unfinished training; remove that copy, and the saves that were built on it"},
 	{"doubtful-retry-again", func(f facts) bool { return f.mayBeRetried && f.lastRule == doubtfulRetry }, policy.FailedStep, hold,
 		"a training has crashed twice, and no save shows whether the next one was its retry; if it was, use --step-failures=ignore"},
 	{doubtfulRetry, func(f facts) bool { return f.mayBeRetried }, policy.FailedStep, fail, ""},

@@ -55,6 +55,7 @@ func TestTheRulesHoldForAllFacts(t *testing.T) {
 	flags := []*bool{
 		&f.hasDiverged, &f.hasCrashed, &f.wasInterrupted, &f.hasTornSave, &f.mayBeRetried, &f.hasStaleSaves, &f.hasFailedAtStart,
 		&f.hasCloseCall, &f.hasLoadedNaN, &f.wasSkipped, &f.endsInError, &f.hasTrained, &f.hasStray, &f.hasSuccessor, &f.isErrorUnproven,
+		&f.hasStaleCopy,
 	}
 	expectAllFlags[facts](t, flags)
 	always, never := func(apiv1.FindingKind) bool { return true }, func(apiv1.FindingKind) bool { return false }
@@ -65,7 +66,8 @@ func TestTheRulesHoldForAllFacts(t *testing.T) {
 			r := findRule(f, always)
 			used[r.name] = true
 			isSpoiled := f.hasDiverged || f.hasCloseCall || f.hasLoadedNaN
-			isUnfinished := f.hasCrashed || f.wasInterrupted || f.hasTornSave || f.mayBeRetried || f.hasStaleSaves || f.hasFailedAtStart || f.wasSkipped
+			isUnfinished := f.hasCrashed || f.wasInterrupted || f.hasTornSave || f.mayBeRetried || f.hasStaleSaves || f.hasFailedAtStart ||
+				f.wasSkipped || f.hasStaleCopy
 			switch {
 			case findRule(f, never).action != complete:
 				t.Errorf("%+v: a policy that heeds nothing stops the job", f)

@@ -43,3 +43,10 @@ func TestAFindingIsReportedWithTheActionThatWasTaken(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAttemptThatHasHeldItsJobSaysSo(t *testing.T) {
+	attempt := &apiv1.Attempt{Action: apiv1.RecoveryAction_RECOVERY_ACTION_REQUEUE, LackedCheckpoint: true}
+	if got := Decision(attempt); got != "requeued and held" {
+		t.Errorf("the decision is %q", got)
+	}
+}

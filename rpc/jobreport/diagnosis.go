@@ -38,6 +38,8 @@ func Decision(attempt *apiv1.Attempt) string {
 	switch {
 	case isRestartedOnRequest(attempt) && attempt.Action == apiv1.RecoveryAction_RECOVERY_ACTION_IN_PLACE:
 		return "restarted in place"
+	case attempt.LackedCheckpoint:
+		return "requeued and held"
 	case d == nil:
 		return ActionTaken(attempt.Action)
 	case attempt.PairSearch.GetRound() > 0:
