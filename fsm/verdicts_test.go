@@ -256,6 +256,41 @@ func TestTheExitOfATaskOutweighsAnErrorInTheScriptsOutput(t *testing.T) {
 	}
 }
 
+func TestAScriptThatHasGoneOnMayHaveMarkedACrashedTrainingAsDone(t *testing.T) {
+	t.Parallel()
+	for _, attempts := range [][]string{{"- 1-23 killed: PENDING", ": HELD"}, {"- 1-23 killed, exit 1: PENDING", "idle: COMPLETED"}} {
+		startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false, func(spec *apiv1.JobSpec) { spec.Checkpoint = nil }).expect("unseen saves", attempts)
+	}
+}
+
+func TestALogThatShowsAShortStopOutweighsOneThatRoundsUp(t *testing.T) {
+	t.Parallel()
+	for _, steps := range [][]uint64{{40, 32}, {32, 40}} {
+		s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false)
+		start := s.stamp()
+		s.ms += 10_000
+		for i, step := range steps {
+			reached := &apiv1.TrainingEnd{Step: step, LoggedStep: 32, TotalSteps: 40}
+			s.tell(&apiv1.TrainingProcess{Id: uint64(i + 1), Pid: 1, StepId: BatchStep, StartTime: start, EndTime: s.stamp(), Reached: reached})
+		}
+		s.expect("an unknown exit", []string{": PENDING"})
+	}
+}
+
+func TestADivergenceCostsNoSaveOfALaterProcessThatMayBeAnotherTrial(t *testing.T) {
+	t.Parallel()
+	s := startJudged(t, apiv1.Trainings_TRAININGS_INDEPENDENT, false)
+	start := s.stamp()
+	s.ms += 10_000
+	s.tell(&apiv1.TrainingProcess{
+		Id: 99, Pid: 99, StepId: BatchStep, StartTime: start, EndTime: s.stamp(), Exit: processExits["killed"], FirstStep: 11,
+		Reached: &apiv1.TrainingEnd{Step: 24, LoggedStep: 24, NanLines: 6},
+	})
+	s.play("b 21-40 ok")
+	s.tell(&apiv1.BadOutput{GoodStep: 24, GoodTime: start, Message: "NaN"})
+	s.expect("another directory", []string{": PENDING"})
+}
+
 func TestALaterFirstStepProvesNoRetryIfSavesCountSamples(t *testing.T) {
 	t.Parallel()
 	s := startJudged(t, apiv1.Trainings_TRAININGS_STAGES, false)

@@ -47,7 +47,8 @@ func (h *history) keepsStaleCopy(v *state.View, t training) bool {
 		follows := func(later *process) bool { return later.attempt == p.attempt && p.precedes(later) }
 		hasGoneOn := hasScriptSucceeded(v, p.attempt) || slices.ContainsFunc(h.all, follows)
 		isOutdated := t.findUnrepaired(p) != nil && p.precedes(t.last()) && len(t.last().saves) > 0
-		return hasGoneOn && isOutdated && !t.savesWith(p) && slices.ContainsFunc(p.saves, isInSight)
+		mayBeOthers := slices.ContainsFunc(h.all, func(other *process) bool { return other != p && other.overlaps(p) })
+		return hasGoneOn && isOutdated && !mayBeOthers && !t.savesWith(p) && slices.ContainsFunc(p.saves, isInSight)
 	}
 	return !t.isOpen() && slices.ContainsFunc(h.copies, isStale) && !slices.ContainsFunc(h.all, mayBeNewCopy)
 }

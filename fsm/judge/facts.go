@@ -119,12 +119,18 @@ func (q *inquiry) takeIdle(t training, bad *process) {
 		q.hasFailedAtStart = true
 	case bad.hasDiverged():
 		q.hasLoadedNaN = true
-	case t.hasStepsLeft(), q.declaresSaves() && len(q.v.Ledger(q.a.JobId)) == 0 && bad.hasFailed() && !scripts.IsWhole(bad.reached):
+	case t.hasStepsLeft(), q.mayBeMarkedDone(t, bad) && bad.hasFailed() && !scripts.IsWhole(bad.reached):
 		q.wasSkipped = true
 	default:
 		return
 	}
 	q.open = append(q.open, t)
+}
+
+// mayBeMarkedDone reports whether no save shows that a training has crashed at its last step, while a marker may explain its absence.
+func (q *inquiry) mayBeMarkedDone(t training, bad *process) bool {
+	hasGoneOn := bad.step.Id == state.BatchStep && hasScriptSucceeded(q.v, bad.attempt)
+	return q.declaresSaves() && len(q.v.Ledger(q.a.JobId)) == 0 || hasGoneOn && t.highest((*process).savedStep) == 0
 }
 
 // isGivenUp reports whether a training is a trial that has failed often enough at the same place.

@@ -205,9 +205,11 @@ func (q *inquiry) describeUnmovable() string {
 func (q *inquiry) listDivergences() (all []*logv1.JudgedDivergence) {
 	for _, t := range q.trainings {
 		for _, p := range keep(t, func(p *process) bool { return p.attempt == q.a && p.hasDiverged() }) {
+			// That a later process continues this one may be a guess.
+			spoiled := training(keep(t, func(other *process) bool { return !p.precedes(other) || other.hasDiverged() }))
 			isOwn := func(c *apiv1.Checkpoint) bool {
 				mayBeMoved := c.FoundDirectory == "" || p.step.Divergence == nil // The other trials must not be held for it.
-				return mayBeMoved && t.savesWith(&process{directories: []uint64{checkpoint.HashDirectory(c.Path)}})
+				return mayBeMoved && spoiled.savesWith(&process{directories: []uint64{checkpoint.HashDirectory(c.Path)}})
 			}
 			if bad := cmp.Or(p.step.Divergence, q.a.BadOutput); bad != nil {
 				all = append(all, &logv1.JudgedDivergence{BadOutput: bad, Paths: listPaths(keep(q.v.Ledger(q.a.JobId), isOwn))})

@@ -119,10 +119,11 @@ func addRecord(all []*process, p *process, r *apiv1.TrainingProcess) []*process 
 	return all
 }
 
-// takeSteps keeps the log that has got furthest, since many are filtered copies.
+// takeSteps keeps the log that has got furthest, since many are filtered copies. One with few lines may round its step up to the total.
 func (p *process) takeSteps(reached *apiv1.TrainingEnd) {
-	further := cmp.Compare(max(reached.GetStep(), reached.GetLoggedStep()), max(p.reached.GetStep(), p.reached.GetLoggedStep()))
-	if p.reached == nil || cmp.Or(further, cmp.Compare(reached.GetTotalSteps(), p.reached.TotalSteps)) > 0 {
+	further := cmp.Compare(cmp.Or(reached.GetLoggedStep(), reached.GetStep()), cmp.Or(p.reached.GetLoggedStep(), p.reached.GetStep()))
+	surer := cmp.Or(cmp.Compare(reached.GetTotalSteps(), p.reached.GetTotalSteps()), cmp.Compare(p.reached.GetStep(), reached.GetStep()))
+	if p.reached == nil || reached != nil && cmp.Or(further, surer) > 0 {
 		p.reached = reached
 	}
 }

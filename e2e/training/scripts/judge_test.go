@@ -70,6 +70,7 @@ func readOutcome(dir fs.FS, recordName string, isOver bool, declared terms) outc
 	sound := map[string]entry{} // The files that the program has left in place, by their paths.
 	hasDiverged, isDoubted := map[string]bool{}, map[entry]bool{}
 	highest := map[string]int{}  // The highest step of which a training has had a sound save.
+	atStart := map[string]int{}  // The same at a start of the script. The program may have torn its only save by then.
 	isStale := map[string]bool{} // The stages that follow an unfinished one. Their saves are not sound.
 	var order []string           // The trainings, by their first starts.
 	isUnfinished := func(training string) bool { return cmp.Or(o.results[training+"/model"], nan) == nan }
@@ -80,6 +81,10 @@ func readOutcome(dir fs.FS, recordName string, isOver bool, declared terms) outc
 		switch e.event {
 		case "began":
 			o.starts++
+			for _, save := range sound {
+				atStart[save.training] = max(atStart[save.training], save.step)
+			}
+			highest = maps.Clone(atStart)
 		case "ended":
 			o.hasFinished = isOver
 		case "result":

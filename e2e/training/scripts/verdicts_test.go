@@ -50,6 +50,7 @@ func TestTheJudgeFindsWhatIsWrongOrWorseAndNothingElse(t *testing.T) {
 		"a lost save":            {auto: imitate(rightEnd, loseNewest), plain: right, want: "out/20 no longer"},
 		"a loss in both":         {auto: imitate(rightEnd, loseNewest), plain: imitate(rightEnd, loseNewest), want: "out/20 no longer"},
 		"an overwritten best":    {auto: imitate("has a 10 - -\n" + rightEnd), plain: right, want: "has lost its step 20"},
+		"lost after a restart":   {auto: imitate("began\nhas a 10 - -\n" + rightEnd), plain: right, want: "has lost its step 20"},
 		"a kept best":            {auto: imitate("has a 20 - -\n" + rightEnd), plain: right},
 		"a rollback":             {auto: imitate("rolled-back a 10\nresumed a 10 - w10\n"+rightEnd, loseNewest), plain: right},
 		"an ignored rollback":    {auto: imitate("rolled-back a 10\nresumed a 20 - w20\n" + rightEnd), plain: right, want: "after a rollback"},

@@ -97,6 +97,9 @@ func (w *Watch) extendTrail(s Steps, writers []*process) {
 	t.candidates = keep(all, func(p *process) bool { return p.hasSaved() || !slices.ContainsFunc(all, p.captures) })
 	t.lastSign = s.Since
 	if isBareHeartbeat := s.Path == "" && s.First == 0; !isBareHeartbeat { // A loop beside the training may send those.
+		if t.hasRepeated = t.hasRepeated || s.HasFallen && t.signs > 0; t.hasRepeated {
+			s.Extent = s.IfRepeated
+		}
 		s.First = cmp.Or(t.stretch.First, s.First)
 		t.stretch = s.Stretch
 		t.signs++

@@ -27,6 +27,8 @@ type trail struct {
 	save         string
 	stretch      trainlog.Stretch
 	followsError bool
+	// hasRepeated is set once its counter has begun anew, as one within an epoch does.
+	hasRepeated bool
 	// isOver is set when its step has ended.
 	isOver bool
 	// reported is its last report; it may be nil.
@@ -153,7 +155,8 @@ func (t *trail) isDue(owner *process) bool {
 	}
 	// Steps that come all at once may be an older log that somebody prints.
 	hasLasted := t.signs > 1 && owner.end.Sub(owner.start) > slowPause
-	return hasLasted || owner.hasSaved() || owner.hasCrashed() || t.step != environ.BatchStep && owner.parent == nil
+	mayBeBuffered := !t.shownBy.Before(owner.end)
+	return hasLasted || owner.hasSaved() && (t.signs > 1 || mayBeBuffered) || owner.hasCrashed() || t.step != environ.BatchStep && owner.parent == nil
 }
 
 func keep(all []*process, isKept func(*process) bool) []*process {

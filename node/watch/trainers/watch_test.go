@@ -35,10 +35,11 @@ func TestMain(m *testing.M) {
 	}
 	name, end := os.Args[1], os.Args[3]
 	steps, _ := strconv.Atoi(os.Args[2])
+	epoch, _ := strconv.Atoi(cmp.Or(os.Getenv("EPOCH"), "1000"))
 	_ = errors.Join(os.Mkdir(name, 0o755), os.WriteFile(name+".pid", fmt.Append(nil, os.Getpid()), 0o644)) // The test would miss them.
 	for step := 1; step <= steps; step++ {
 		if time.Sleep(30 * time.Millisecond); os.Getenv("QUIET") == "" {
-			fmt.Printf("step %d/40 loss 2.%d\n", step, step)
+			fmt.Printf("step %d/%d loss 2.%d\n", 1+(step-1)%epoch, min(epoch, 40), step)
 		}
 		if step%10 == 0 {
 			_ = os.WriteFile(fmt.Sprintf("%s/step-%d", name, step), make([]byte, 100_000), 0o644)
@@ -152,6 +153,23 @@ func TestAnOlderLogIsNotTakenForTheStepsOfTheNextProcess(t *testing.T) {
 	_, records := observe(t, `seq -f 'step %g/40 loss 2' 39; $train a 20 0`)
 	if len(records) != 1 || records["a"].GetReached().GetLoggedStep() != 20 {
 		t.Errorf("the records are %v, want one that ends at step 20", records)
+	}
+}
+
+func TestEachProcessOfALogHasItsOwnTotal(t *testing.T) {
+	_, records := observe(t, `$train a 40 0; $train b 25 0`)
+	if reached := records["b"].GetReached(); reached.GetStep() != 25 || reached.GetTotalSteps() != 40 {
+		t.Errorf("the second training has reached %v", reached)
+	}
+	_, records = observe(t, `EPOCH=20 $train a 50 0`)
+	if reached := records["a"].GetReached(); reached == nil || reached.TotalSteps != 0 {
+		t.Errorf("a training that counts within epochs has reached %v", reached)
+	}
+}
+
+func TestALogThatPrecedesAQuietTrainingIsNotItsOwn(t *testing.T) {
+	if _, records := observe(t, `seq -f 'step %g/40 loss 2' 39; QUIET=1 $train a 40 0`); records["a"] == nil || records["a"].Reached != nil {
+		t.Errorf("the records are %v", records)
 	}
 }
 

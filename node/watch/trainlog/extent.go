@@ -92,16 +92,16 @@ func (x *extent) mayBeFinished() bool {
 // TakeExtent returns how far the last training has come. hasTrained is false if none has advanced since the last call.
 func (s *Scanner) TakeExtent() (_ Extent, hasTrained bool) {
 	hasTrained, s.extent.isNew = s.extent.isNew, false
-	return s.findExtent(), hasTrained
+	return s.findExtent(s.extent.isRepeated), hasTrained
 }
 
-func (s *Scanner) findExtent() Extent {
+func (s *Scanner) findExtent(isRepeated bool) Extent {
 	x := &s.extent
 	// A single line of another loop may sum up an epoch. A second one shows another training.
 	isFollowed := x.otherRises >= 2
 	end := Extent{Step: x.step, Total: x.total, Logged: x.step}
 	switch {
-	case x.total == 0 || x.isRepeated || x.isCovered || isFollowed:
+	case x.total == 0 || isRepeated || x.isCovered || isFollowed:
 		end = Extent{Step: s.good.Step, Logged: cmp.Or(s.good.Step, s.lastLossStep)} // A second training has no good step.
 	case x.mayBeFinished():
 		end.Step = x.total

@@ -9,8 +9,9 @@ const maxStretches = 8
 type Stretch struct {
 	// First is its first global step; 0 if that is not known.
 	First uint64
-	// Extent is how far the training has come with it.
-	Extent Extent
+	// Extent is how far the training has come with it. IfRepeated takes its place if the same process has counted to that total
+	// before, which then is an epoch's.
+	Extent, IfRepeated Extent
 	// HasFallen is set if its first step is lower than the one before it, so that it may be another process's.
 	HasFallen bool
 }
@@ -37,7 +38,7 @@ func (s *Scanner) noteFall(e entry, series *series) {
 
 func (s *Scanner) endStretch() {
 	if x := &s.stretches; x.hasRisen {
-		x.current.Extent = s.findExtent()
+		x.current.Extent, x.current.IfRepeated = s.findExtent(false), s.findExtent(s.extent.isRepeated)
 		*x = stretches{ended: append(x.ended[max(0, len(x.ended)+1-maxStretches):], x.current)}
 	}
 }
