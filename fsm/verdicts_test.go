@@ -195,6 +195,9 @@ func TestNoSaveThatFollowsAnUnrepairedCrashIsUsed(t *testing.T) {
 		"its saves are not found": {
 			"- 1-25 crashed, b 1-20 ok: PENDING", "- 21-40 ok: PENDING" + stale,
 		},
+		"it has uploaded its saves": {
+			"- 1-24/40 killed, b 1-20/20 ok: PENDING", "a 21-40/40 ok: PENDING" + stale, "idle: HELD" + stale,
+		},
 		"it crashes before its first step": {
 			"- 0-0 crashed, b 1-20 ok: PENDING", "a 1-40 ok: PENDING" + stale, "b 1-20 ok: COMPLETED",
 		},
@@ -225,6 +228,9 @@ func TestATrialThatKeepsFailingIsGivenUp(t *testing.T) {
 		},
 		"it cannot load its save, and the one before is another's": {
 			"a 1-15 killed, b 1-40 ok: PENDING", "a 11-25 killed: PENDING", "error: PENDING", "error: COMPLETED",
+		},
+		"the one that crashes next may be another": {
+			"a 1-25 crashed: PENDING", "a 21-25 crashed: PENDING", "c 1-15 crashed: PENDING",
 		},
 		"a marker skips its last try": {"a 1-25 crashed, b 1-20 ok: PENDING", "a 21-25 crashed: PENDING", ": HELD"},
 		"at its start":                {"- 0-0 killed, b 1-20 ok: PENDING", "a 1-40 ok: COMPLETED"},

@@ -141,7 +141,10 @@ func (q *inquiry) isGivenUp(t training, bad *process) bool {
 	hasLoadedBadSave := bad.attempt != q.a && (bad.hasDiverged() || slices.ContainsFunc(bad.saves, isTornInSight))
 	endsInError := q.v.Step(q.a.JobId, q.a.Number, state.BatchStep).GetFirstError().GetEndsOutput()
 	wasTried := bad.attempt == q.a || len(q.strays) > 0 || endsInError
-	if !trainings.HasSweep(q.v, q.a.JobId) || bad.ending.finding == policy.InterruptedRun || mayBeCured || hasLoadedBadSave || !wasTried {
+	before := training(keep(t, func(p *process) bool { return p.precedes(bad) }))
+	mayBeOtherTrial := len(before) > 0 && before.hasSaved() && len(bad.directories) > 0 && !before.savesWith(bad) && !before.isFollowedBy(bad)
+	if !trainings.HasSweep(q.v, q.a.JobId) || bad.ending.finding == policy.InterruptedRun || mayBeCured || hasLoadedBadSave ||
+		!wasTried || mayBeOtherTrial {
 		return false
 	}
 	reach := func(p *process) uint64 { return max(p.reached.GetLoggedStep(), p.savedStep()) }

@@ -71,7 +71,7 @@ func TestHeavyDrillNamesFaultAndRemedy(t *testing.T) {
 			fault: "notice saves +no: attempt 2 ran on in its grace period", remedy: "SIGTERM handler",
 		},
 		"hides its crash": {
-			program: loop, script: "python train_loop.py | tee log",
+			program: loop, script: "python train_loop.py | tee log", options: []string{"--step-failures=ignore"},
 			fault: "crash restarts +no: the script exited with 0", remedy: "pipefail",
 		},
 		"may not restart": {

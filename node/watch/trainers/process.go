@@ -156,6 +156,11 @@ func (p *process) hasWrittenDuring(other *process) bool {
 	return slices.ContainsFunc(p.writes, func(w write) bool { return w.from.After(other.start.Add(tick)) && w.to.Before(other.end) })
 }
 
+// wasKilledSilent reports whether the process has outlived a sample without a write, and had no chance to flush a buffer.
+func (p *process) wasKilledSilent() bool {
+	return p.hasFailed() && p.status.Signaled() && len(p.writes) == 0 && p.end.Sub(p.start) > longestPause
+}
+
 // hasFailed reports whether the process is known to have ended with an error or by a signal.
 func (p *process) hasFailed() bool { return p.status != nil && *p.status != 0 }
 

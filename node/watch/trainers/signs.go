@@ -65,7 +65,7 @@ func (w *Watch) findPrinters(s Steps) []*process {
 			return p.filters(other) && other.wasAliveSince(s.Since.Add(-fileClockSlack))
 		})
 		// What a process has written since its last sample is gone with it.
-		return !isFilter && (p.hasExited() || p.bytesBetween(s.Since, now) > 0)
+		return !isFilter && (p.hasExited() && !p.wasKilledSilent() || p.bytesBetween(s.Since, now) > 0)
 	})
 	writesLog := func(p *process) bool { return slices.Contains(p.outputs, s.Path) }
 	if slices.ContainsFunc(alive, writesLog) {
