@@ -209,6 +209,9 @@ func TestNoSaveThatFollowsAnUnrepairedCrashIsUsed(t *testing.T) {
 		"two stages follow": {
 			"a 1-25 crashed, b 1-20 ok, c 1-10 ok: PENDING" + stale + " c/step-10", "a 21-40 ok, b 1-20 ok, c 1-10 ok: COMPLETED",
 		},
+		"the stale stage only repeats its last save": {
+			"a 1-25 crashed, copy 1-20 ok: PENDING copy/step-10 copy/step-20", "a 21-40 ok, a copy of 20: HELD copy/step-10 copy/step-20",
+		},
 		"a copy is not made again":         {"a 1-25 crashed, a copy of 20, b 1-20 ok: PENDING" + stale, "a 21-40 ok, b 1-20 ok: HELD"},
 		"a copy is made again":             {"a 1-25 crashed, a copy of 20: PENDING", "a 21-40 ok, a copy of 40: COMPLETED"},
 		"a copy records a crash":           {"a 1-25 crashed, a copy of 20, exit 1: PENDING", "a 21-40 ok: COMPLETED"},

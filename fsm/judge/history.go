@@ -257,6 +257,9 @@ func (h *history) beginsAnew(stage int, p, first *process) bool {
 		return training(bases).highest((*process).savedStep)
 	}
 	countsOn := first.first > baseStep(first) && p.first > baseStep(p)
+	if first.first > 0 && p.reached == nil { // It was too short to be seen, as the rest of a training from a backup is.
+		return false
+	}
 	return first.first == 0 || p.first <= first.first || countsOn && p.first-baseStep(p) <= first.first-baseStep(first)
 }
 

@@ -21,7 +21,10 @@ const matchPause = time.Minute
 // provesFailure allows for another job's NaN among the sound lines of a file to which both append.
 func (s reading) provesFailure() bool {
 	mayBeShared := s.file.MayBeShared || s.file.found != nil && s.file.found.keepsContent
-	return s.Failure != nil && !(mayBeShared && s.Failure.IsContradicted)
+	if s.Failure == nil || !mayBeShared || !s.Failure.IsContradicted {
+		return s.Failure != nil
+	}
+	return s.Failure.IsFinal && !s.file.sharing.hasOtherWriters
 }
 
 // reportFailures reports at most one divergence and one failure line of a round, the earlier one first.

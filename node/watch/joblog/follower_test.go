@@ -403,3 +403,22 @@ func TestTheStepsOfOtherGroupsInTheScriptsOutputAreNoProgressOfTheFirst(t *testi
 		}
 	}
 }
+
+func TestTheNextTrainingDoesNotHideAFinalNaNInAFileThatMayBeShared(t *testing.T) {
+	for nans, want := range map[int][]string{1: nil, 3: {"failed after 35"}} {
+		j := newJob(t)
+		j.cfg.TellsEveryEnd = true
+		j.AddStep(0, []Task{{Stdout: Source{Path: j.path("out"), MayBeShared: true}}})
+		out := j.open("out", os.O_APPEND)
+		j.spawn(out)
+		j.expect("")
+		const format = "iter %d: loss %s"
+		printSteps(out, format, 1, 35, "2.5")
+		printSteps(out, format, 36, 35+nans, "nan")
+		j.collect(question{catchesUp: true})
+		printSteps(out, format, 1, 2, "3.5")
+		if got := j.collect(question{catchesUp: true}, "failed"); !slices.Equal(got, want) {
+			t.Errorf("after %d lines with NaN the round reports %q", nans, got)
+		}
+	}
+}

@@ -119,6 +119,7 @@ func (s *Scanner) EndPassage() {
 // judgeEnd keeps the next training from hiding the NaN with which a passage has ended.
 func (s *Scanner) judgeEnd() {
 	if s.unproven != nil && s.unproven.lines >= finalNaNLinesToFail && !s.IsInDoubt() {
+		s.unproven.IsFinal = true
 		s.summary.Failure, s.unproven = cmp.Or(s.summary.Failure, &s.unproven.Failure), nil
 	}
 	s.divergence.last = position{} // A stage that inherits the NaN adds to its lines, although it counts anew.

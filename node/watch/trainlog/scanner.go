@@ -47,6 +47,8 @@ type Failure struct {
 	at position
 	// IsContradicted is set if a sound loss has followed a divergence.
 	IsContradicted bool
+	// IsFinal is set if it is only sure because its training has ended with it. The next one's losses then follow at once.
+	IsFinal bool
 }
 
 // Good is the last point at which a training was sound. The zero value says that there was none.
@@ -397,14 +399,16 @@ func (s *Scanner) noteOther(e entry) {
 // takeStep takes in a line of the training.
 func (s *Scanner) takeStep(e entry, printed time.Time) {
 	s.lastFormat, s.endsInStep = e.format.name, true
-	s.followPassage(e, printed)
 	series := &s.series[e.kind]
-	if s.good.Time.IsZero() && e.isFatalNaN() && !e.mayRestartWithEpoch() {
+	mayEndOlderLog := s.good.Time.IsZero() && e.isFatalNaN() && !e.mayRestartWithEpoch()
+	if !mayEndOlderLog {
+		s.noteFall(e, series) // The stretch that ends must be judged within its own passage.
+	}
+	if s.followPassage(e, printed); mayEndOlderLog {
 		s.judgeLoss(e, series, printed) // The line may be the end of an older log, so its step is not the training's first.
 		return
 	}
 	before := series.globalStep()
-	s.noteFall(e, series)
 	if !e.mayRestartWithEpoch() && beginsAnew(e.count, series.last.count) {
 		s.noteRestart()
 	}
