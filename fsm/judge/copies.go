@@ -21,7 +21,8 @@ func (p *process) isCopy(all []*process) bool {
 	followsCrash := slices.ContainsFunc(all, func(other *process) bool { return other.ending.isBad() && other.precedes(p) })
 	return slices.ContainsFunc(all, func(other *process) bool {
 		// Stages often have the same length, and one that follows a crash must not be missed.
-		hasSameStep := last.Step == other.savedStep() && (last.Step > 0 || other.reached != nil) && (!followsCrash || other.ending.isBad())
+		mayBeSource := !followsCrash || other.ending.isBad()
+		hasSameStep := mayBeSource && last.Step == other.savedStep() && (last.Step > 0 || other.reached != nil)
 		isBeside := other.reached != nil && slices.Contains(other.directories, checkpoint.HashDirectory(last.Path))
 		return other.precedes(p) && (!hasState || hasSameStep || isBeside && p.isGuessed())
 	})
@@ -29,13 +30,16 @@ func (p *process) isCopy(all []*process) bool {
 
 // takesUpAlone reports whether a process is the only one of its attempt that saves where a known training has.
 func (h *history) takesUpAlone(p *process) bool {
-	return slices.ContainsFunc(h.trainings, func(t training) bool { return t.savesWith(p) && len(keep(h.latest, t.savesWith)) == 1 })
+	isTakenUp := func(t training) bool { return t.savesWith(p) && len(keep(h.latest, t.savesWith)) == 1 }
+	return slices.ContainsFunc(h.trainings, isTakenUp)
 }
 
 // isMirror reports whether a process has shown no steps, has saved only those of another beside it, and was stopped after that.
 func (p *process) isMirror(all []*process) bool {
-	return p.reached == nil && p.hasFailed() && slices.ContainsFunc(all, func(other *process) bool {
-		return other.reached != nil && other.overlaps(p) && other.until < p.until && !scripts.IsOtherError(p.exit) && p.savedStep() <= other.savedStep()
+	wasStopped := p.hasFailed() && !scripts.IsOtherError(p.exit)
+	return p.reached == nil && wasStopped && slices.ContainsFunc(all, func(other *process) bool {
+		isOutlived := other.overlaps(p) && other.until < p.until
+		return other.reached != nil && isOutlived && p.savedStep() <= other.savedStep()
 	})
 }
 

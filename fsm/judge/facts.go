@@ -127,7 +127,8 @@ func (q *inquiry) takeIdle(t training, bad *process) {
 	q.open = append(q.open, t)
 }
 
-// mayBeMarkedDone reports whether no save shows that a training has crashed at its last step, while a marker may explain its absence.
+// mayBeMarkedDone reports whether a marker may have made the script skip a crashed training, and no save shows that
+// it had reached its last step.
 func (q *inquiry) mayBeMarkedDone(t training, bad *process) bool {
 	hasGoneOn := bad.step.Id == state.BatchStep && hasScriptSucceeded(q.v, bad.attempt)
 	return q.declaresSaves() && len(q.v.Ledger(q.a.JobId)) == 0 || hasGoneOn && t.highest((*process).savedStep) == 0
@@ -142,7 +143,8 @@ func (q *inquiry) isGivenUp(t training, bad *process) bool {
 	endsInError := q.v.Step(q.a.JobId, q.a.Number, state.BatchStep).GetFirstError().GetEndsOutput()
 	wasTried := bad.attempt == q.a || len(q.strays) > 0 || endsInError
 	before := training(keep(t, func(p *process) bool { return p.precedes(bad) }))
-	mayBeOtherTrial := len(before) > 0 && before.hasSaved() && len(bad.directories) > 0 && !before.savesWith(bad) && !before.isFollowedBy(bad)
+	savesElsewhere := before.hasSaved() && len(bad.directories) > 0 && !before.savesWith(bad)
+	mayBeOtherTrial := savesElsewhere && !before.isFollowedBy(bad)
 	if !trainings.HasSweep(q.v, q.a.JobId) || bad.ending.finding == policy.InterruptedRun || mayBeCured || hasLoadedBadSave ||
 		!wasTried || mayBeOtherTrial {
 		return false
